@@ -25,6 +25,7 @@ from counts import CountedCluster
 from feed import Feeder, Reader, Watcher, create_topics
 from trouble import FAULTS, Relay, complete, made, never_made, troubled
 
+import bulk
 from nemesis import Nemesis
 
 
@@ -140,7 +141,8 @@ class Run:
             feeder.start(), watcher.start(), tending.start()
             self.await_true("all cells commit", lambda: all(cell.committed for cell in self.cells), 180)
             self.say("all cells commit")
-            self.disturb(relay)
+            with bulk.beside(self.relayed) if self.options.bulk else contextlib.nullcontext():
+                self.disturb(relay)
             self.say("all is healed; the rest is processed")
             self.drain(feeder, watcher)
         finally:
@@ -264,6 +266,7 @@ def parse():
     parser.add_argument("--pace", type=int, default=150)
     parser.add_argument("--calm", type=float, default=8)
     parser.add_argument("--patience", type=float, default=120)
+    parser.add_argument("--bulk", action="store_true")
     parser.add_argument("--protected", action="store_true")
     options = parser.parse_args()
     for given, known in ((options.modes, (*MODES, *SINGLE)), (options.languages, LANGUAGES)):

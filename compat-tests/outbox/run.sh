@@ -15,6 +15,7 @@
 #   --patience   seconds within which the rest has to be processed once all is well (default 120)
 #   --flush      outbox.fused.flush.ms (default 30000, longer than a batch takes here: each must be there once; the broker's is 1000)
 #   --acls-and-backup   turns both on, and checks at the end that a write is denied and that the backup restores
+#   --bulk       adds a bulk producer, and checks its records too
 #   --binary     the katomic to run; built if not given
 #   --dir        where the run lives; kept on failure, or with --keep
 #
@@ -36,6 +37,7 @@ while [ $# -gt 0 ]; do
     --binary) binary=${2:?}; shift ;;
     --dir) dir=${2:?}; shift ;;
     --acls-and-backup) protected=yes ;;
+    --bulk) options+=(--bulk) ;;
     --keep) keep=yes ;;
     --) shift; more=("$@"); break ;;
     *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;

@@ -51,11 +51,12 @@ stage simulation        900 scripts/sim.sh
 stage fast-build        900 build_fast
 stage openapi            90 on_fast scripts/openapi.sh
 stage crashes           150 on_fast scripts/crash.sh --seconds 60 --seed "$seed"
-stage faults            240 on_fast scripts/faults.sh --seconds 90 --seed "$seed" --patience 120
+stage faults            240 on_fast scripts/faults.sh --seconds 90 --seed "$seed" --patience 120 --bulk
 stage backup            300 on_fast scripts/backup.sh quick
 # The first time it builds librdkafka.
-stage outbox            480 on_fast timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "$seed"
+stage outbox            480 on_fast timeout -k 60 600 compat-tests/outbox/run.sh --seconds 30 --seed "$seed" --bulk
 stage clients           900 on_fast compat-tests/run.sh all
+stage entries           120 on_fast compat-tests/entries/run.sh
 stage failover          480 on_fast compat-tests/run.sh all --nodes 3 --failover
 stage access            120 on_fast compat-tests/security/access/run.sh
 stage security-manual    60 on_fast compat-tests/security/operations/run.sh manual
@@ -73,6 +74,7 @@ stage binary             60 on_release scripts/release/binary.sh "$target/releas
 stage instructions      180 on_release scripts/instructions.sh
 stage faults-commit     240 on_release scripts/faults.sh --seconds 60 --seed "$seed" --patience 120 --order commit
 stage million-aborts    180 on_release cargo test --locked --test wire a_million_aborts -- --ignored --nocapture
+stage million-watched   120 on_release cargo test --locked --test wire a_million_watched -- --ignored --nocapture
 
 tier full
 stage simulation-5000        - scripts/sim.sh 5000

@@ -21,6 +21,7 @@ import time
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
+import bulk
 from checker import Checker, Final
 from final import FinalReader
 from history import merged
@@ -291,6 +292,7 @@ def parse():
     parser.add_argument("--order", choices=("mixed", "commit"), default="mixed", help="of the topics' transactions")
     parser.add_argument("--patience", type=float, default=60, help="how long a client may stand still once all is well")
     parser.add_argument("--progress-bound", type=float, default=15, help="seconds; only for drive_lasting.py")
+    parser.add_argument("--bulk", action="store_true", help="add a bulk producer")
     parser.add_argument("--again", action="store_true", help="only check what a kept run left in DIR")
     return parser.parse_args(groups[0]), groups[1:]
 
@@ -327,7 +329,8 @@ def main(run_class=Run):
         run.switch_order()
         run.start_workloads()
         run.recover("the start", max(PATIENCE, run.options.patience))
-        run.disturb()
+        with bulk.beside(run.bootstrap) if options.bulk else contextlib.nullcontext():
+            run.disturb()
         print("all faults are healed; the clients come to an end", flush=True)
         final = run.finish()
     except (Failed, KafkaException, RuntimeError, subprocess.TimeoutExpired) as error:

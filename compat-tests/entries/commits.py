@@ -1,0 +1,31 @@
+"""commits.py CLIENT ADDRESS ID COUNT: commits transactions of one record each."""
+
+import asyncio
+import sys
+
+from aiokafka import AIOKafkaProducer
+from confluent_kafka import Producer
+from kafka import KafkaProducer
+
+
+async def main(client: str, address: str, transactional_id: str, count: int) -> None:
+    if client == "aiokafka":
+        async with AIOKafkaProducer(bootstrap_servers=address, transactional_id=transactional_id) as producer:
+            for _ in range(count):
+                async with producer.transaction():
+                    await producer.send("entries", b"value")
+        return
+    if client == "kafka-python":
+        producer = KafkaProducer(bootstrap_servers=address, transactional_id=transactional_id)
+        send = producer.send
+    else:
+        producer = Producer({"bootstrap.servers": address, "transactional.id": transactional_id})
+        send = producer.produce
+    producer.init_transactions()
+    for _ in range(count):
+        producer.begin_transaction()
+        send("entries", b"value")
+        producer.commit_transaction()
+
+
+asyncio.run(main(sys.argv[1], sys.argv[2], sys.argv[3], int(sys.argv[4])))
