@@ -10,7 +10,7 @@ use crate::log::cluster::overview::LEADER_POLL;
 use crate::types::{LogIndex, Term};
 
 /// How often the applied index is polled, because Raft's metrics may report it late.
-const APPLY_POLL: Duration = Duration::from_millis(1);
+const APPLY_POLL: Duration = Duration::from_millis(5);
 
 /// How long a follower that has waited for a leader waits on for that leader's first commit.
 const FIRST_COMMIT_WITHIN: Duration = Duration::from_millis(300);

@@ -115,9 +115,7 @@ impl Task {
 
     fn poll(self: &Arc<Self>, future: &mut Option<BoxFuture<'static, ()>>) -> Poll<()> {
         if let Some(running) = future {
-            let polled = running.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone())));
-            super::mpsc::send_next_quietly(false);
-            std::task::ready!(polled);
+            std::task::ready!(running.as_mut().poll(&mut Context::from_waker(&Waker::from(self.clone()))));
         }
         *future = None;
         Poll::Ready(())
@@ -158,7 +156,7 @@ impl Drop for Home {
     }
 }
 
-/// openraft's tokio runtime, with cheaper channels, and with tasks that [`run_woken`] can run.
+/// openraft's tokio runtime, with tasks that [`run_woken`] can run.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -170,8 +168,8 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = tokio::time::Timeout<T>;
     type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
-    type Mpsc = super::mpsc::Mpsc;
-    type Watch = super::watch::Watch;
+    type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
+    type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: Send + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
 

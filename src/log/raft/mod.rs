@@ -9,11 +9,9 @@ pub(super) mod executor;
 pub mod lease;
 pub(super) mod log_hash;
 pub mod log_store;
-pub(super) mod mpsc;
 pub(crate) mod recent;
 pub mod replica;
 pub mod types;
-mod watch;
 
 // The paths of earlier releases.
 #[doc(hidden)]

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use futures_util::{FutureExt, Stream, StreamExt};
-use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::type_config::alias::SnapshotMetaOf;
 
@@ -12,7 +11,6 @@ use super::Sequencer;
 use crate::config::limits::APPLY_ENTRIES_MAX;
 use crate::log::checkpoint::{Builder, Checkpoints, Cut};
 use crate::log::fatal::Fatal;
-use crate::log::raft::mpsc;
 pub use crate::log::raft::replica::{Item, Replica};
 use crate::log::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::types::TopicPartition;
@@ -46,7 +44,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
-        let (mut entries, mut has_only_commands) = (entries.fuse(), true);
+        let mut entries = entries.fuse();
         while let Some(first) = entries.next().await {
             if let Some(error) = self.fatal.error() {
                 return Err(io::Error::other(error));
@@ -57,7 +55,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             {
                 items.push(item?);
             }
-            has_only_commands &= items.iter().all(|(entry, _)| matches!(entry.payload, EntryPayload::Normal(_)));
             self.replica.apply(items, |touched| {
                 self.sequencer.applied();
                 if !touched.is_empty() {
@@ -65,8 +62,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
             });
         }
-        // The responses are sent. Raft's core can learn of this apply with its next entry or tick, and save a turn.
-        mpsc::send_next_quietly(has_only_commands);
         Ok(())
     }
 

@@ -33,6 +33,10 @@ pub struct Session {
     pub(super) checked: Option<Checked>,
 }
 
+// The released type had these. Its watch only collects changes, so a panic leaves nothing half done there.
+impl std::panic::UnwindSafe for Session {}
+impl std::panic::RefUnwindSafe for Session {}
+
 /// What a session remembers of a partition.
 #[derive(Debug)]
 struct CachedPartition {
