@@ -11,9 +11,14 @@ public class Commits {
             producer.initTransactions();
             for (int left = Integer.parseInt(args[2]); left > 0; left--) {
                 producer.beginTransaction();
-                producer.send(new ProducerRecord<>("entries", "value"));
+                // Waiting guards against the client's EndTxn race: see docs/transactions.md.
+                producer.send(new ProducerRecord<>("entries", "value")).get();
                 producer.commitTransaction();
             }
+        } catch (Exception error) {
+            // The source launcher of Java 17 loses an exception that another thread has created.
+            error.printStackTrace();
+            System.exit(1);
         }
     }
 }

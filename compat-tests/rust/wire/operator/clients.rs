@@ -12,9 +12,9 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::protocol::{Request, StrBytes};
 
-use super::load::keyed;
+use super::load::{keyed, padded};
 use super::site::{Site, found, name};
-use crate::client::{Writer, batch};
+use crate::client::Writer;
 use crate::send_order::Read;
 use crate::{fetching, members, producing};
 
@@ -96,16 +96,19 @@ impl Producer {
     pub fn burst(site: &Site, topic: &str, numbers: [u64; 3]) {
         let mut producer = Self::default();
         producer.init(site);
-        let value = |number| format!("{}{number}", "0".repeat(140_000));
-        let batches = (0..).zip(numbers).map(|(at, number)| batch(producer.writer.unwrap(), at, &[&value(number)]));
+        let batches = (0..).zip(numbers).map(|(at, number)| padded(producer.writer.unwrap(), at, number, 140_000));
         let requests = Vec::from_iter(batches.map(|batch| producing::request(&name(topic), vec![(0, batch)])));
-        let mut client = site.client();
-        for request in &requests {
-            client.send(request, 12);
-        }
-        for request in &requests {
-            let code = |it: &m::ProduceResponse| it.responses[0].partition_responses[0].error_code;
-            if client.receive::<m::ProduceRequest>(12).is_none_or(|(_, response)| code(&response) != 0) {
+        let code = |it: &m::ProduceResponse| it.responses[0].partition_responses[0].error_code;
+        // The client panics if its connection is closed.
+        let pipelined = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
+            let mut client = site.client();
+            for request in &requests {
+                client.send(request, 12);
+            }
+            requests.iter().all(|_| client.receive::<m::ProduceRequest>(12).is_some_and(|it| code(&it.1) == 0))
+        }));
+        if !pipelined.unwrap_or(false) {
+            for request in &requests {
                 assert_eq!(code(&site.decided(request, 12, code)), 0);
             }
         }

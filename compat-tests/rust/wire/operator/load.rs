@@ -145,8 +145,13 @@ impl State {
 
 /// Returns a batch of one record, with a key of its own.
 pub fn keyed(writer: Writer, sequence: i32, number: u64) -> bytes::Bytes {
-    let mut records =
-        RecordBatchDecoder::decode(&mut batch(writer, sequence, &[&format!("{number:0192}")])).unwrap().records;
+    padded(writer, sequence, number, 0)
+}
+
+/// The same, with this many more zeros before the number in its value.
+pub fn padded(writer: Writer, sequence: i32, number: u64, zeros: usize) -> bytes::Bytes {
+    let value = format!("{}{number:0192}", "0".repeat(zeros));
+    let mut records = RecordBatchDecoder::decode(&mut batch(writer, sequence, &[&value])).unwrap().records;
     records[0].key = Some(number.to_be_bytes().to_vec().into());
     let (mut out, options) =
         (bytes::BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
