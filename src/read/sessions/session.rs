@@ -33,9 +33,10 @@ pub struct Session {
     pub(super) checked: Option<Checked>,
 }
 
-// The released type had these. Its watch only collects changes, so a panic leaves nothing half done there.
-impl std::panic::UnwindSafe for Session {}
-impl std::panic::RefUnwindSafe for Session {}
+// `Session` was released as unwind safe. A watch only collects changes, and the conditions are only compared.
+impl std::panic::RefUnwindSafe for Watch {}
+impl std::panic::RefUnwindSafe for Checked {}
+impl std::panic::UnwindSafe for Checked {}
 
 /// What a session remembers of a partition.
 #[derive(Debug)]
