@@ -31,6 +31,8 @@ AFTER_MOVE = {
     *(f"{client} transactional failed" for client in CONSUMERS),
     *(f"{client} transactional replaced" for client in ("java", "franz-go")),
     "franz-go classic failed",
+    # A member may fetch before it learns that it must join again. Its commit is then refused.
+    *(f"{client} {role} read new records twice" for client in CONSUMERS for role in ("classic", "consumer")),
 }
 
 
@@ -40,6 +42,8 @@ class Clients:
     def __init__(self, case: Case, bootstrap: str) -> None:
         self.case, self.limit, self.count = case, case.home / "limit", 0
         self.others: list[str] = []
+        # The records that are written after the promotion.
+        self.new: set[str] = set()
         self.limit.touch()
         cache, built = case.options.cache.parent, case.options.cache.parent / "link-readers"
         commands: dict[str, list[object]] = {
@@ -81,7 +85,9 @@ class Clients:
         for client, consumers in CONSUMERS.items():
             for role in *PRODUCERS, *consumers:
                 read = self.events(client, "read", role)
-                counts[f"{client} {role} repeated"] = len(read) - len(set(read))
+                twice = sum(read.count(value) > 1 for value in self.new)
+                counts[f"{client} {role} read new records twice"] = twice
+                counts[f"{client} {role} repeated"] = len(read) - len(set(read)) - twice
                 counts[f"{client} {role} read unacknowledged"] = len(set(read) - self.acknowledged(client))
                 for event in "failed", "replaced":
                     counts[f"{client} {role} {event}"] = len(self.events(client, event, role))
@@ -151,6 +157,8 @@ def run(case: Case, arguments: argparse.Namespace) -> str:
     clients.write()
     katomic.link("promote", "--force")
     clients.others = write_as_newcomers(katomic.bootstrap)
+    numbers = range(clients.count - RECORDS_PER_STEP, clients.count)
+    clients.new = {*clients.others, *(f"{role}-{number}" for role in PRODUCERS for number in numbers)}
     route = ["--listen", kafka.bootstrap, "--upstream", katomic.bootstrap, "--control", addresses(case.ports())]
     case.checks.append(case.spawn("relay", [sys.executable, "-B", COMPAT / "relay.py", *route]).check_running)
     clients.settle(katomic.bootstrap)
