@@ -305,7 +305,7 @@ fn an_idle_fetch_session_hears_that_its_node_no_longer_leads() {
         (leader, session, client)
     });
     (1..=3).filter(|node| *node != leader).for_each(|node| cluster.kill(node));
-    until("the session is told", || session.next(&mut client, &[], &[]) == [(0, E::NotLeaderOrFollower.code(), 0)]);
+    until("the session errors", || session.next(&mut client, &[], &[]) == [(0, E::NotLeaderOrFollower.code(), 0)]);
 }
 
 #[test]
