@@ -112,7 +112,7 @@ fn the_link_follows_the_sources_acls_and_quotas_keeps_this_clusters_own_and_list
     [(&source, "ann", 1e6), (&source, "bob", 2e6), (&source, "own", 3e6), (&here, "own", 4e6)]
         .into_iter()
         .for_each(|(at, user, rate)| set_quota(at, user, rate));
-    link(&here, "create --topics in --groups g --acls --quotas");
+    here.run(&format!("link create --topics in --groups g --acls --quotas --admin-addr {}", here.addresses[0][1]));
     until("the missing right is named", || link(&here, "status").contains("needs Describe on the cluster"));
     source.run("acl create --allow-principal User:link --operation describe,describe_configs --cluster");
     source.run("acl create --allow-principal User:link --operation describe --group *");
