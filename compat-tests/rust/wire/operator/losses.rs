@@ -93,10 +93,15 @@ fn a_replacement_node_receives_the_segments_that_the_object_store_has_lost() {
 fn an_unmounted_store_blocks_backups_across_a_restart_until_it_is_remounted() {
     let mut site = Site::filled(&[0], TIERED);
     site.set_mounted(false);
-    site.load.lock().write(15);
+    site.load.lock().write(1);
+    until("the backup fails", || site.log(0).contains("the log cannot be backed up"));
+    // An upload that had begun before the folder was replaced ends in the new one, and counts as failed.
+    let begun = paths(&site.store);
+    assert!(begun.len() <= 1, "{begun:?}");
+    site.load.lock().write(14);
     site.restart(BOTH);
     assert!(site.await_reason("store_blocked").contains("mount that again"));
-    assert!(paths(&site.store).is_empty() && !site.health().is_backed_up);
+    assert!(paths(&site.store) == begun && !site.health().is_backed_up);
     site.set_mounted(true);
     site.await_restore(0);
     assert_eq!(site.content(0, ORDERS), site.expected(0));
