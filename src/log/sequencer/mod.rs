@@ -125,7 +125,7 @@ struct State {
     handling: Handling,
     pass: Option<admission::Pass>,
     admission: Admission<requests::Queued>,
-    /// When the queued requests next check the segment writer.
+    /// When the queued requests are next due, or check the segment writer.
     poll_ms: Option<u64>,
     /// This term's proposals in flight. True once the result was reported as unknown.
     proposals: BTreeMap<Ticket, bool>,

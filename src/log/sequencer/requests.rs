@@ -165,8 +165,9 @@ impl Sequencer {
             while let Some((pass, queued)) = state.admission.next(now_us, is_held) {
                 self.decide_queued(state, queued, pass);
             }
-            if is_held {
-                state.poll_ms = Some(clock::now().mono_ms + BEHIND_POLL_MS);
+            let paced_ms = state.admission.next_due_us(now_us).map(|due_us| due_us / 1000);
+            state.poll_ms = if is_held { Some(now_us / 1000 + BEHIND_POLL_MS) } else { paced_ms };
+            if state.poll_ms.is_some() {
                 self.rearm(state);
             } else if state.admission.needs_probe(now_us) {
                 self.event(state, |leader, machine, now| leader.propose_nothing(machine, now));

@@ -147,7 +147,7 @@ impl<T> Admission<T> {
             return Verdict::Queue;
         } else if is_tiny || is_small && counts.small_bytes + bytes <= WINDOW_BYTES_MIN.max(self.window.bytes() / 4) {
             Class::Small
-        } else if self.line.is_empty() && !is_held && self.has_room(bytes) {
+        } else if self.line.is_empty() && !is_held && self.may_enter(now_us, bytes) {
             Class::Bulk
         } else {
             return Verdict::Queue;
@@ -179,7 +179,7 @@ impl<T> Admission<T> {
     pub fn next(&mut self, now_us: u64, is_held: bool) -> Option<(Option<Pass>, T)> {
         let (turn, connection) = *self.line.first()?;
         let (bytes, _) = *self.writers.get(&connection)?.queue.front()?;
-        if bytes > 0 && (is_held || self.is_draining(now_us) || !self.has_room(bytes)) {
+        if bytes > 0 && (is_held || self.is_draining(now_us) || !self.may_enter(now_us, bytes)) {
             return None;
         }
         self.served = (self.served + bytes / self.line.len() as u64).max(turn - bytes);
@@ -204,6 +204,20 @@ impl<T> Admission<T> {
             self.counts.small_writers -= usize::from(std::mem::take(&mut writer.is_small));
             (writer.is_closed, writer.expires_us) = (true, now_us + CLOSED_US);
         }
+    }
+
+    fn may_enter(&self, now_us: u64, bytes: u64) -> bool {
+        self.has_room(bytes) && self.opens_us() <= now_us
+    }
+
+    fn opens_us(&self) -> u64 {
+        if self.has_small_writers() && self.counts.bulk_entries > 0 { self.window.opens_us() } else { 0 }
+    }
+
+    /// Returns when [`Admission::next`] must be called, even if no entry ends before.
+    pub fn next_due_us(&self, now_us: u64) -> Option<u64> {
+        let (bytes, _) = self.writers.get(&self.line.first()?.1)?.queue.front()?;
+        Some(self.opens_us()).filter(|opens_us| *opens_us > now_us && self.has_room(*bytes))
     }
 
     fn has_room(&self, bytes: u64) -> bool {
@@ -236,6 +250,7 @@ impl<T> Admission<T> {
             counts.small_bytes += bytes;
         } else {
             self.counted_us = if counts.bulk_bytes == 0 { now_us } else { self.counted_us };
+            self.window.pace(now_us, bytes, counts.bulk_entries == 0);
             counts.bulk_bytes += bytes;
             counts.bulk_entries += usize::from(connection.is_some());
         }
@@ -262,7 +277,8 @@ impl<T> Admission<T> {
         self.counts.bulk_bytes -= charge.bytes;
         self.counts.bulk_entries -= usize::from(charge.connection.is_some());
         if is_applied {
-            self.window.note_delivery(charge.bytes, now_us - std::mem::replace(&mut self.counted_us, now_us));
+            let busy_us = now_us - std::mem::replace(&mut self.counted_us, now_us);
+            self.window.note_delivery(charge.bytes, now_us - charge.proposed_us, busy_us);
         }
     }
 

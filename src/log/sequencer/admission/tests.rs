@@ -26,6 +26,7 @@ type Sent = (usize, u64, u64);
 enum Event {
     Send(usize, u64),
     Commit(Ticket, Option<Sent>),
+    Timer,
 }
 
 struct Model {
@@ -78,6 +79,7 @@ impl Model {
             let ((now_us, _), event) = self.events.pop_first().expect("requests wait although the log is idle");
             self.now_us = now_us;
             match event {
+                Event::Timer => {}
                 Event::Send(job, connection) => {
                     let (bytes, sent) = (self.jobs[job].bytes, (job, connection, now_us));
                     match self.admission.arrive(now_us, &caller(connection), bytes, false) {
@@ -95,6 +97,9 @@ impl Model {
             }
             while let Some((pass, sent)) = self.admission.next(now_us, false) {
                 self.propose(pass, Some(sent));
+            }
+            if let Some(due_us) = self.admission.next_due_us(now_us) {
+                self.events.insert((due_us + 1_000, 0), Event::Timer);
             }
             if self.admission.needs_probe(now_us) {
                 self.propose(None, None);

@@ -15,6 +15,11 @@ const ROUNDS_PER_PERIOD: u64 = 60;
 const PERIOD_US_MAX: u64 = 10_000_000;
 /// Two entries overlap if they take less than this beyond a few rounds.
 const OVERLAP_US: u64 = 30_000;
+/// How many entries that exceed the window are in flight on average, in percent. The rest of one is sent while another
+/// is written.
+const OVERLAP_PERCENT: u64 = 150;
+/// An entry may enter this much before its time, because a timer fires about as much too late.
+const TIMER_US: u64 = 1_000;
 
 /// The recent measurements. Times are in microseconds, and rates in bytes a second.
 #[derive(Debug, Default)]
@@ -26,6 +31,10 @@ pub(super) struct Window {
     rates: [u64; 8],
     sample_bytes: u64,
     sample_us: u64,
+    /// A moving average of bulk's latency.
+    loaded_us: u64,
+    /// When the next entry of bulk is due.
+    paced_us: u64,
 }
 
 impl Window {
@@ -39,8 +48,23 @@ impl Window {
         self.rounds[0] = Some(self.rounds[0].map_or(latency_us, |round_us| round_us.min(latency_us)));
     }
 
-    /// Notes committed bytes of bulk, and for how long bulk was in flight since the last call.
-    pub fn note_delivery(&mut self, bytes: u64, busy_us: u64) {
+    /// Notes an entry of bulk, and spaces the next one so that a window is spread over one latency. Entries that enter
+    /// together also commit together, and leave the network idle while they are written, and then the disk.
+    pub fn pace(&mut self, now_us: u64, bytes: u64, is_only: bool) {
+        let gap_us = self.loaded_us * bytes / self.bytes().max(bytes * OVERLAP_PERCENT / 100);
+        self.paced_us = gap_us
+            + if is_only { now_us } else { self.paced_us.clamp(now_us.saturating_sub(TIMER_US), now_us + TIMER_US) };
+    }
+
+    /// Returns the time before which no entry joins the bulk in flight.
+    pub fn opens_us(&self) -> u64 {
+        self.paced_us.saturating_sub(TIMER_US)
+    }
+
+    /// Notes a committed entry of bulk, and for how long bulk was in flight since the last call.
+    pub fn note_delivery(&mut self, bytes: u64, latency_us: u64, busy_us: u64) {
+        // One stall must not slow the entries after it.
+        self.loaded_us = ((7 * self.loaded_us + latency_us) / 8).min(2 * latency_us);
         self.sample_bytes += bytes;
         self.sample_us += busy_us;
         if self.sample_us >= SAMPLE_US.max(4 * self.round_us()) {
