@@ -15,9 +15,9 @@ const ROUNDS_PER_PERIOD: u64 = 60;
 const PERIOD_US_MAX: u64 = 10_000_000;
 /// Two entries overlap if they take less than this beyond a few rounds.
 const OVERLAP_US: u64 = 30_000;
-/// How many entries that exceed the window are in flight on average, in percent. The rest of one is sent while another
-/// is written.
-const OVERLAP_PERCENT: u64 = 150;
+/// How many entries that exceed the window are in flight on average, in percent. The next one is then sent during the
+/// end of the last one's sync.
+const OVERLAP_PERCENT: u64 = 135;
 /// An entry may enter this much before its time, because a timer fires about as much too late.
 const TIMER_US: u64 = 1_000;
 
