@@ -95,8 +95,9 @@ fn an_incremental_fetch_returns_only_partitions_with_unread_records() {
         assert_eq!(session.next(&mut client, &[], &[]), [(1, 0, 1)], "v{version}");
         assert_eq!(session.next(&mut client, &[], &[]), [(1, 0, 1)], "v{version}: its client has not gone on");
         assert_eq!(session.next(&mut client, &[(1, 1)], &[]), [], "v{version}");
-        write(&mut client, &topic, 1, "b");
+        // The last write may reach the session only during the fetch, and then comes last in any case.
         write(&mut client, &topic, 2, "c");
+        write(&mut client, &topic, 1, "b");
         assert_eq!(session.next(&mut client, &[], &[]), [(2, 0, 1), (1, 0, 1)], "v{version}");
     }
 }
