@@ -138,35 +138,30 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
     serde_json::from_slice(body).map_err(|error| refused(StatusCode::BAD_REQUEST, &error.to_string()))
 }
 
-/// Repeats a change that fails during an election. A link causes one itself when it finds a higher leader epoch.
-async fn across_elections<F>(log: &Log, attempt: impl Fn() -> F) -> Result<(), Failure>
-where
-    F: Future<Output = Result<(), String>>,
-{
-    let (began, settled_term) = (Instant::now(), || is_settled(log).then(|| log.status().term));
+/// Repeats a failed change while `check` allows it. A link causes elections itself, to raise the leader epoch.
+async fn across_elections<F: Future<Output = Result<(), String>>>(
+    log: &Log,
+    check: impl Fn(&Machine) -> Result<(), String>,
+    attempt: impl Fn() -> F,
+) -> Result<(), Failure> {
+    let began = Instant::now();
     loop {
-        let before = settled_term();
+        check(&log.read(Machine::clone)).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
         let Err(why) = attempt().await else { return Ok(()) };
-        // A follower hears of the election later than the leader.
-        tokio::time::sleep(5 * POLL).await;
-        if before.is_some() && before == settled_term() || began.elapsed() >= RAISED_WITHIN {
+        if began.elapsed() >= RAISED_WITHIN {
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, &why));
         }
+        tokio::time::sleep(5 * POLL).await;
     }
-}
-
-fn is_settled(log: &Log) -> bool {
-    log.read(Machine::awaited_term).is_none() && log.is_led()
 }
 
 /// Has the leader apply a change, and waits until `is_shown` holds on this node.
 async fn change(log: &Log, change: LinkChange, is_shown: impl Fn(Option<&Link>) -> bool) -> Result<(), Failure> {
-    log.read(Machine::clone).check_link_change(&change).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
-    across_elections(log, || log.change_link(change.clone())).await?;
+    across_elections(log, |machine| machine.check_link_change(&change), || log.change_link(change.clone())).await?;
     await_link(log, APPLIED_WITHIN, is_shown).await;
     // A new link and a promotion may need a higher term.
     let began = Instant::now();
-    while !is_settled(log) && began.elapsed() < RAISED_WITHIN {
+    while !(log.read(Machine::awaited_term).is_none() && log.is_led()) && began.elapsed() < RAISED_WITHIN {
         tokio::time::sleep(POLL).await;
     }
     Ok(())
@@ -193,8 +188,8 @@ fn check_options(log: &Log, options: &LinkOptions, old: &Patterns) -> Result<(),
 async fn set_options(log: &Log, options: LinkOptions) -> Result<(), Failure> {
     tracing::info!(?options, "the admin API changes what the link copies");
     let (old, update) = (current(log)?, LinkUpdate::Options(Box::new(options)));
-    log.read(Machine::clone).check_link_update(old.id, &update).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
-    across_elections(log, || log.update_link(old.id, update.clone())).await?;
+    across_elections(log, |it| it.check_link_update(old.id, &update), || log.update_link(old.id, update.clone()))
+        .await?;
     // Each such entry compiles the patterns again.
     await_link(log, APPLIED_WITHIN, |link| link.is_none_or(|link| !Arc::ptr_eq(&link.scope, &old.scope))).await;
     Ok(())

@@ -18,7 +18,8 @@ impl Sequencer {
     /// Returns None if a drain or handover is under way, or this node does not serve `term`.
     pub fn begin_drain(self: &Arc<Self>, term: Term) -> Option<Arc<Notify>> {
         let mut state = self.state.lock();
-        if state.draining.is_some() || state.handing_over || state.lost || state.stopping || state.term != Some(term) {
+        if state.draining.is_some() || state.is_transferring || state.lost || state.stopping || state.term != Some(term)
+        {
             return None;
         }
         let drained = Arc::new(Notify::new());
@@ -45,7 +46,7 @@ impl Sequencer {
         if state.term != Some(term) {
             return false;
         }
-        state.handing_over = true;
+        (state.handing_over, state.is_transferring) = (true, true);
         self.refuse_queued(&mut state);
         self.event(&mut state, |leader, machine, now| leader.hand_over(machine, now));
         true
@@ -59,7 +60,7 @@ impl Sequencer {
     /// Ends a transfer, successful or not, and refuses the parked requests with `NotLeader`.
     pub fn end_transfer(&self) {
         let mut state = self.state.lock();
-        state.handing_over = false;
+        (state.handing_over, state.is_transferring) = (false, false);
         for waiting in std::mem::take(&mut state.parked) {
             waiting.answer(Response::Refused(Refusal::NotLeader), &self.meters);
         }

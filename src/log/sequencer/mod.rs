@@ -137,6 +137,8 @@ struct State {
     draining: Option<Arc<Notify>>,
     /// Leadership is about to move, so new requests are parked instead of decided.
     handing_over: bool,
+    /// The transfer has not ended. A node that has raised its own term decides again before that.
+    is_transferring: bool,
     /// Requests that are refused with `NotLeader` once the transfer has ended.
     parked: Vec<Waiting>,
     stopping: bool,
@@ -177,6 +179,7 @@ impl Sequencer {
             events: events::EventLog::default(),
             draining: None,
             handing_over: false,
+            is_transferring: false,
             parked: Vec::new(),
             stopping: false,
             raise: features::Raise::default(),
@@ -310,7 +313,7 @@ impl Sequencer {
         }
         tracing::info!(term = leading.0, "this node leads and serves");
         state.term = Some(leading);
-        (state.began, state.lost) = (Sent::now(), false);
+        (state.began, state.lost, state.handing_over) = (Sent::now(), false, false);
         self.publish_serving(state);
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
         let actions = state.leader.start_term(machine, leading, now, newest);

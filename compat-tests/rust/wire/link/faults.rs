@@ -122,3 +122,25 @@ fn malformed_responses_show_in_the_status_and_harm_neither_the_node_nor_its_othe
     assert_eq!(linked.read("in"), ["0:a", "1:new", "2:new", "3:new", "4:new"]);
     assert!(!linked.node.log().contains("panic") && linked.node.resident_bytes().unwrap() < 300 << 20);
 }
+
+#[test]
+fn an_update_of_the_link_succeeds_while_the_leader_changes() {
+    let source = Mock::start();
+    let Some(cluster) = crate::cluster::Cluster::start(&[&source.setting()]) else { return };
+    let admin = &cluster.admin[cluster.await_leader() - 1];
+    command(admin, &format!("{CREATE} --ignore-groups old")).unwrap();
+    assert_eq!(status(admin)["ignored_groups"], "old");
+    std::thread::scope(|scope| {
+        let transfers = scope.spawn(|| {
+            for to in ["1", "2", "3", "1", "2", "3"] {
+                let mut transfer = Command::new(env!("CARGO_BIN_EXE_katomic"));
+                transfer.args(["cluster", "--admin-addr", admin, "transfer", "--to", to]);
+                until("the leader changes", || transfer.output().unwrap().status.success());
+            }
+        });
+        while !transfers.is_finished() {
+            command(admin, "update --ignore-groups new").unwrap();
+        }
+    });
+    await_status(admin, "ignored_groups", "new");
+}
