@@ -1,4 +1,4 @@
-"""Follows the steps of docs/mirroring.md between two running brokers, and checks the result. run.sh starts it."""
+"""Follows the steps of docs/migration.md between two running brokers, and checks the result. run.sh starts it."""
 
 import argparse
 import contextlib

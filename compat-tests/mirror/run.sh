@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Moves topics and groups from Apache Kafka to Katomic with MirrorMaker 2, by the recipe of docs/mirroring.md.
+# Moves topics and groups from Apache Kafka to Katomic with MirrorMaker 2, by the recipe of docs/migration.md.
 # usage: compat-tests/mirror/run.sh [--exactly-once] [--keep]
 #
 #   --exactly-once  adds the manual's settings for transactions, and kills and restarts MirrorMaker on the way
@@ -53,4 +53,4 @@ for target in katomic kafka; do
   "$COMPAT/broker.sh" start main
   options+=("--$target" "127.0.0.1:$(sed -n 's/^PORT=(\(.*\))$/\1/p' "$STATE_DIR/main/ports")")
 done
-"$python" -B -u "$here/move.py" "${options[@]}" --manual "$ROOT/docs/mirroring.md" --jars "$jars" --dir "$dir"
+"$python" -B -u "$here/move.py" "${options[@]}" --manual "$ROOT/docs/migration.md" --jars "$jars" --dir "$dir"
