@@ -2,32 +2,23 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
-use m::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use m::create_topics_request::CreatableTopicConfig;
 
-use super::client::{Broker, fresh};
-
-fn create(broker: &Broker, topic: CreatableTopic) -> i16 {
-    let request = m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-    broker.connect().ask(&request, 7).expect("an answer").topics[0].error_code
-}
-
-fn topic(name: &str) -> CreatableTopic {
-    let name = m::TopicName(StrBytes::from_string(name.into()));
-    CreatableTopic::default().with_name(name).with_num_partitions(1).with_replication_factor(1)
-}
+use super::client::fresh;
+use super::harness::Broker;
+use super::requests::{BROKER, TOPIC, config_resource, new_topic, text};
 
 #[test]
 fn create_topics_refuses_an_invalid_name_or_config() {
     let broker = Broker::start();
     for name in ["", ".", "..", "a b", "a/b", "na\u{ef}ve", &"x".repeat(250)] {
-        assert_eq!(create(&broker, topic(name)), 17, "{name:?}");
+        assert_eq!(broker.connect().create_topic(new_topic(name, 1)), 17, "{name:?}");
     }
     for (config, value) in [("no.such.config", "1"), ("retention.ms", "soon"), ("cleanup.policy", "never")] {
-        let config = CreatableTopicConfig::default()
-            .with_name(StrBytes::from_string(config.into()))
-            .with_value(Some(StrBytes::from_string(value.into())));
+        let config = CreatableTopicConfig::default().with_name(text(config)).with_value(Some(text(value)));
         let name = fresh("bad");
-        assert_eq!(create(&broker, topic(&name).with_configs(vec![config.clone()])), 40, "{config:?}");
+        let topic = new_topic(&name, 1).with_configs(vec![config.clone()]);
+        assert_eq!(broker.connect().create_topic(topic), 40, "{config:?}");
         let asked = m::metadata_request::MetadataRequestTopic::default().with_name(Some(m::TopicName(name)));
         let request =
             m::MetadataRequest::default().with_topics(Some(vec![asked])).with_allow_auto_topic_creation(false);
@@ -71,10 +62,7 @@ fn every_version_describes_the_same_cluster_topic_and_configs() {
         assert_eq!((response.error_code, response.brokers.len()), (0, 1), "v{version}");
     }
     for version in 1..=4 {
-        let resource = m::describe_configs_request::DescribeConfigsResource::default()
-            .with_resource_type(2)
-            .with_resource_name(name.0.clone())
-            .with_configuration_keys(None);
+        let resource = config_resource(TOPIC, &name);
         let request = m::DescribeConfigsRequest::default().with_resources(vec![resource]);
         let response = client.ask(&request, version).expect("an answer");
         let result = &response.results[0];
@@ -98,8 +86,6 @@ fn list_partition_reassignments_is_always_empty() {
 
 #[test]
 fn list_config_resources_filters_by_type() {
-    const TOPIC: i8 = 2;
-    const BROKER: i8 = 4;
     const CLIENT_METRICS: i8 = 16;
     const GROUP: i8 = 32;
     let broker = Broker::start();
@@ -126,13 +112,10 @@ fn list_config_resources_filters_by_type() {
 
 #[test]
 fn create_partitions_is_refused_if_a_partition_folder_name_would_be_too_long() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        // The check is Katomic's own, and Kafka would create 100,000 folders.
-        return;
-    }
+    // The check is Katomic's own, and Kafka would create 100,000 folders.
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let (name, mut client) = (m::TopicName(StrBytes::from_string("x".repeat(249))), broker.connect());
-    assert_eq!(create(&broker, topic(&name)), 0);
+    assert_eq!(broker.connect().create_topic(new_topic(&name, 1)), 0);
     for count in (1..=10).map(|step| step * 10_000).chain([100_001]) {
         let grown = m::create_partitions_request::CreatePartitionsTopic::default().with_name(name.clone());
         let request =

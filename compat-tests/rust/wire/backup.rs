@@ -8,23 +8,20 @@ mod releases;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages as m;
-use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Compression;
 use serde_json::{Value, json};
 
 use super::changing::{SET, change};
-use super::client::{Broker, NOBODY, batch, batch_of, now_ms, until};
+use super::client::{NOBODY, batch, batch_of, now_ms};
+use super::harness::{Broker, Katomic, Output, katomic, paths, until};
 use super::offsets::list;
-use super::producing::produce;
+use super::requests::{BROKER, EARLIEST_LOCAL, TOPIC};
 use super::retention::{HOUR_MS, earliest};
-use super::settings::{BROKER, TOPIC, described, is_foreign};
+use super::settings::described;
 use super::transactions::{Producer, transactional_id};
-
-const EARLIEST_LOCAL: i64 = -4;
 
 /// A node with a backup in a folder of its own.
 struct Rig {
@@ -34,12 +31,9 @@ struct Rig {
 
 impl Rig {
     fn start(settings: &[&str]) -> Option<Self> {
-        if is_foreign() {
-            return None;
-        }
         let store = tempfile::tempdir().unwrap();
         let url = format!("katomic.store.url={}", store.path().display());
-        let broker = Broker::start_with(&[&[url.as_str(), "katomic.backup.retention.ms=1d"], settings].concat());
+        let broker = Broker::own(&[&[url.as_str(), "katomic.backup.retention.ms=1d"], settings].concat())?;
         let rig = Self { broker, store };
         rig.await_backup();
         Some(rig)
@@ -61,24 +55,17 @@ impl Rig {
 
     /// Runs a command against the node, and returns its standard output.
     fn done(&self, args: &[&str], input: &str) -> String {
-        let (is_ok, out, err) = katomic(&[args, &["--brokers", self.broker.addr()]].concat(), input);
-        assert!(is_ok, "{args:?}: {err}");
-        out
+        cli(args).args(["--brokers", self.broker.addr()]).run_with(input).ok()
     }
 
     /// Waits until the backup has all that was acknowledged. Returns a time after that, and before anything later.
     fn await_backup(&self) -> i64 {
         let (time, prefix) = (passed_moment(), self.prefix());
-        assert_eq!(
-            self.broker
-                .connect()
-                .ask(&m::InitProducerIdRequest::default().with_transactional_id(None), 4)
-                .unwrap()
-                .error_code,
-            0
-        );
+        let init = m::InitProducerIdRequest::default().with_transactional_id(None);
+        assert_eq!(self.broker.connect().ask(&init, 4).unwrap().error_code, 0);
         until("the backup has a later entry", || {
-            let (is_ok, out, _) = katomic(&["backup", "list", "--json", "--from", prefix.to_str().unwrap()], "");
+            let Output { is_ok, out, .. } =
+                cli(&["backup", "list", "--json", "--from", prefix.to_str().unwrap()]).run();
             is_ok && parsed(&out).as_array().unwrap().iter().any(|range| range["to_ms"].as_i64().unwrap() > time)
         });
         time
@@ -100,14 +87,9 @@ fn passed_moment() -> i64 {
     time
 }
 
-/// Runs the binary. Returns whether it succeeded, its standard output and its standard error.
-fn katomic(args: &[&str], input: &str) -> (bool, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = command.env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY").spawn().unwrap();
-    std::io::Write::write_all(&mut child.stdin.take().unwrap(), input.as_bytes()).unwrap();
-    let output = child.wait_with_output().unwrap();
-    (output.status.success(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+/// Returns a command without the S3 keys of the environment.
+fn cli(args: &[&str]) -> Katomic {
+    katomic("").args(args).env_remove("AWS_ACCESS_KEY_ID").env_remove("AWS_SECRET_ACCESS_KEY")
 }
 
 fn parsed(text: &str) -> Value {
@@ -115,18 +97,13 @@ fn parsed(text: &str) -> Value {
 }
 
 fn json_of(args: &[&str]) -> Value {
-    let (is_ok, out, err) = katomic(&[args, &["--json"]].concat(), "");
-    assert!(is_ok, "{args:?}: {err}");
-    parsed(&out)
+    parsed(&cli(args).arg("--json").run().ok())
 }
 
 /// Returns every file below a folder with its content.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let of = |entry: std::io::Result<std::fs::DirEntry>| match entry.unwrap().path() {
-        path if path.is_dir() => files(&path),
-        path => [(path.clone(), std::fs::read(path).unwrap())].into(),
-    };
-    std::fs::read_dir(dir).unwrap().flat_map(of).collect()
+    assert!(dir.is_dir(), "{dir:?}");
+    paths(dir).into_iter().map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
 }
 
 /// Returns what the commands show of the users, ACLs, quotas and one group's offsets.
@@ -166,7 +143,7 @@ fn a_backup_restores_a_lost_disk_to_the_moment_before_a_topic_was_deleted() {
     for (flags, topics) in [(vec![], 1), (vec!["--cluster", &old_cluster, "--to-time", &before_deletion], 2)] {
         let restored = rig.restore(&[&flags[..], &["--node-id", "7"]].concat());
         assert_eq!((&restored["cluster_id"], &restored["topics"]), (&json!(old_cluster), &json!(topics)));
-        assert!(katomic(&["check", rig.broker.data_dir().unwrap().to_str().unwrap()], "").0);
+        assert!(cli(&["check", rig.broker.data_dir().unwrap().to_str().unwrap()]).run().is_ok);
         rig.broker.restart();
         assert!(restored["new_cluster_id"] == rig.cluster() && rig.cluster() != old_cluster);
         assert_eq!(shown(&rig), expected);
@@ -182,8 +159,8 @@ fn a_backup_restores_a_lost_disk_to_the_moment_before_a_topic_was_deleted() {
     assert_eq!(rig.done(&["topic", "consume", "mistake"], ""), "a\nb\n");
     assert!(files(&old_prefix) == backup, "the old prefix is unchanged");
     assert_eq!(json_of(&["backup", "list", "--from", rig.url()]).as_array().unwrap().len(), 3);
-    let (is_ok, _, err) = katomic(&["backup", "verify", "--from", rig.url()], "");
-    assert!(!is_ok && err.contains(&old_cluster) && err.contains(&rig.cluster()) && err.contains("--cluster"), "{err}");
+    let err = cli(&["backup", "verify", "--from", rig.url()]).run().failed().err;
+    assert!(err.contains(&old_cluster) && err.contains(&rig.cluster()) && err.contains("--cluster"), "{err}");
 }
 
 #[test]
@@ -213,7 +190,7 @@ fn after_a_restore_old_producers_cannot_commit_and_retention_waits_for_backup_re
 
     let expired = rig.broker.topic_with(1, &[("retention.ms", "1000")]);
     let old = batch_of(NOBODY, -1, &["old"], Compression::None, now_ms() - HOUR_MS);
-    assert_eq!(produce(&mut producer.client, &expired, vec![(0, old)], 9)[0].error_code, 0);
+    assert_eq!(producer.client.produce(&expired, old).error_code, 0);
     // Two uploads are at least ten checks of retention apart.
     rig.await_backup();
     rig.await_backup();
@@ -257,8 +234,7 @@ fn a_tiered_topic_is_restored_into_the_store_or_onto_the_disk() {
     let hidden = rig.store.path().join("hidden");
     for (flags, segments) in [(vec![], 3), (vec!["--download-all"], 6)] {
         let restored = rig.restore(&[&flags[..], &["--cluster", &old_cluster]].concat());
-        let folder = |topic: &StrBytes| rig.broker.data_dir().unwrap().join(format!("topics/{topic}-0"));
-        let logs = |topic| files(&folder(topic)).keys().filter(|path| path.extension().unwrap() == "log").count();
+        let logs = |topic: &str| rig.broker.segment_sizes(topic).len();
         assert_eq!((logs(&tiered), logs(&local)), (segments, 6));
         let new_prefix = rig.store.path().join(restored["new_cluster_id"].as_str().unwrap());
         assert_eq!((new_prefix.exists(), restored["store"].is_string()), (flags.is_empty(), flags.is_empty()));
@@ -274,11 +250,9 @@ fn a_tiered_topic_is_restored_into_the_store_or_onto_the_disk() {
 /// `backup/sample/README.md` says how the sample was made.
 #[test]
 fn the_stored_sample_of_a_backup_is_restored() {
-    if is_foreign() {
-        return;
-    }
+    let Some(broker) = Broker::own(&[]) else { return };
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/compat-tests/rust/wire/backup/sample");
-    let mut rig = Rig { broker: Broker::start(), store: tempfile::tempdir().unwrap() };
+    let mut rig = Rig { broker, store: tempfile::tempdir().unwrap() };
     let dir = rig.broker.data_dir().unwrap();
     rig.broker.kill();
     std::fs::remove_dir_all(&dir).unwrap();

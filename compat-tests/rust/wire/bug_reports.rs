@@ -1,33 +1,27 @@
 //! Cases from public bug reports that no other file covers. Ids such as TX12 refer to `compat-tests/cases-log.md`.
 
-use std::net::TcpStream;
-
 use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Compression;
 
-use super::client::{Broker, Client, NOBODY, Writer, batch, batch_at, batch_of, now_ms, records_of, until};
+use super::client::{CODECS, Client, NOBODY, Writer, batch, batch_at, batch_of, noise, now_ms, records_of};
 use super::fetching::{self, fetch_bytes, read_all};
+use super::harness::{Broker, until};
 use super::members;
-use super::offsets::list;
+use super::offsets::{self, list};
 use super::producing::{self, produce};
+use super::requests::{BROKER, TOPIC, config_resource};
 use super::transactions::{Producer, transactional_id};
 
 fn fetch(client: &mut Client, topic: &m::TopicName, from: i64, isolation: i8) -> PartitionData {
     let request = fetching::request(topic, &[(0, from)]).with_isolation_level(isolation);
-    client.ask(&request, 11).expect("an answer").responses.remove(0).partitions.remove(0)
+    client.fetch(&request, 11)
 }
 
 /// What a read_committed client is told of a time: (error, timestamp, offset).
 fn listed(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> (i16, i64, i64) {
-    let part = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-    let request = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(1);
-    let answer = client.ask(&request.with_topics(vec![topic]), 7).expect("an answer");
-    let part = &answer.topics[0].partitions[0];
+    let part = offsets::listed(client, &offsets::request(topic, 0, timestamp).with_isolation_level(1), 7);
     (part.error_code, part.timestamp, part.offset)
 }
 
@@ -38,7 +32,7 @@ fn open_and_aborted_transactions_are_invisible_to_read_committed() {
     let mut broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let before = batch_of(NOBODY, -1, &["before"], Compression::None, 1_000);
-    assert_eq!(produce(&mut client, &topic, vec![(0, before)], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, before).error_code, 0);
     let mut producers = [0; 3].map(|_| Producer::new(&broker, "wire", &transactional_id()));
     for producer in &mut producers {
         let open = batch_at(producer.writer, 0, &[("open", 5_000); 5], Compression::None);
@@ -79,8 +73,7 @@ fn a_transaction_whose_topic_is_deleted_ends_atomically_and_its_producer_can_con
         let records = batch(producer.writer, 0, &["half"]);
         assert_eq!(producer.produce(topic, records, 12).0, 0);
     }
-    let delete = m::DeleteTopicsRequest::default().with_topic_names(vec![gone]).with_timeout_ms(10_000);
-    assert_eq!(client.ask(&delete, 5).expect("an answer").responses[0].error_code, 0);
+    assert_eq!(client.delete_topic(&gone), 0);
     let transaction_abortable = 120;
     let mut ended = producer.end(true, 5);
     let mut committed = vec!["half"];
@@ -133,16 +126,6 @@ fn responses_keep_request_order_behind_any_waiting_request() {
     }
 }
 
-/// Bytes that no codec makes much smaller.
-fn noise(length: usize) -> String {
-    let mut state = 7u64;
-    let mut next = || {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        char::from(b'!' + (state >> 33) as u8 % 90)
-    };
-    (0..length).map(|_| next()).collect()
-}
-
 /// RE06: the Java producer splits a batch only on MESSAGE_TOO_LARGE.
 #[test]
 fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_later_transaction() {
@@ -154,7 +137,7 @@ fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_la
     codes.sort_unstable();
     assert_eq!(codes, [(0, 10), (1, 0)]);
     let packed = |value: &str| batch_of(NOBODY, -1, &[value], Compression::Gzip, now_ms());
-    let mut code = |value: &str| produce(&mut client, &topic, vec![(0, packed(value))], 9)[0].error_code;
+    let mut code = |value: &str| client.produce(&topic, packed(value)).error_code;
     assert_eq!([code(&"x".repeat(30_000)), code(&noise(3_000))], [0, 10], "the limit is for what is sent");
 
     let mut producer = Producer::new(&broker, "wire", &transactional_id());
@@ -174,16 +157,13 @@ fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_la
 fn batches_are_stored_in_the_topics_compression_type() {
     let broker = Broker::start();
     let mut client = broker.connect();
-    let all = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
-    let init = m::InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1_000);
     for (codec, name) in (0..).zip(["uncompressed", "gzip", "snappy", "lz4", "zstd"]) {
         let topic = broker.topic_with(1, &[("compression.type", name)]);
-        let writer =
-            Writer { id: client.ask(&init, 4).expect("an answer").producer_id.0, epoch: 0, transactional: false };
-        for (sent, sequence) in all.into_iter().zip([0, 2, 4, 6, 8]) {
+        let writer = client.new_writer().unwrap();
+        for (sent, sequence) in CODECS.into_iter().zip([0, 2, 4, 6, 8]) {
             let records = batch_of(writer, sequence, &["one", "two"], sent, now_ms());
             for _ in 0..2 {
-                let part = &produce(&mut client, &topic, vec![(0, records.clone())], 9)[0];
+                let part = client.produce(&topic, records.clone());
                 assert_eq!((part.error_code, part.base_offset), (0, i64::from(sequence)), "{sent:?} to {name}");
             }
             let stored = fetch_bytes(&mut client, &topic, 0, i64::from(sequence));
@@ -218,8 +198,7 @@ fn a_restarting_node_never_reports_a_lower_end_offset() {
     let (not_leader, refused) = (6, [14, 15, 16]);
     let mut told = [false; 3];
     until("it tells all offsets again", || {
-        let Ok(stream) = TcpStream::connect(broker.addr()) else { return false };
-        let mut client = Client::over(stream);
+        let Some(mut client) = Client::connect(broker.addr()) else { return false };
         // A node that takes seconds to start closes its clients' connections meanwhile.
         let request = fetching::request(&topic, &[(0, END)]).with_isolation_level(1);
         let Some(mut response) = client.ask(&request, 11) else { return false };
@@ -280,7 +259,7 @@ fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
     };
     // A partition has a folder once it has records.
     let kept = broker.topic(1);
-    produce(&mut broker.connect(), &kept, vec![(0, batch(NOBODY, -1, &["kept"]))], 9);
+    broker.connect().produce(&kept, batch(NOBODY, -1, &["kept"]));
     let round = |broker: &Broker| {
         let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
         let parts = (0..PARTITIONS).map(|partition| (partition, batch(NOBODY, -1, &["x"]))).collect();
@@ -314,8 +293,6 @@ fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
 /// AD02: tools describe many resources in one request, and each resource gets its own result.
 #[test]
 fn describe_configs_reports_errors_per_resource() {
-    const TOPIC: i8 = 2;
-    const BROKER: i8 = 4;
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let cluster = m::DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
@@ -333,12 +310,7 @@ fn describe_configs_reports_errors_per_resource() {
     if broker.is_kafka() {
         asked.pop(); // it refuses the whole request for that one
     }
-    let resource = |(kind, name, _): &(i8, &str, i16)| {
-        m::describe_configs_request::DescribeConfigsResource::default()
-            .with_resource_type(*kind)
-            .with_resource_name(StrBytes::from_string((*name).to_owned()))
-            .with_configuration_keys(None)
-    };
+    let resource = |(kind, name, _): &(i8, &str, i16)| config_resource(*kind, name);
     let request = m::DescribeConfigsRequest::default().with_resources(asked.iter().map(resource).collect());
     let answer = client.ask(&request, 4).expect("an answer");
     for (kind, name, code) in asked {

@@ -1,23 +1,18 @@
 //! Changes to existing topics (AlterConfigs, IncrementalAlterConfigs, CreatePartitions), and DescribeLogDirs.
 
 use kafka_protocol::messages as m;
-use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, NOBODY, batch, fresh, until};
+use super::client::{Client, NOBODY, batch, fresh};
 use super::fetching::read_all;
+use super::harness::{Broker, until};
 use super::offsets::list;
 use super::producing::produce;
+use super::requests::{BROKER, TOPIC, config_resource, creation_of, new_topic, text};
 
-pub const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 pub const SET: i8 = 0;
 pub const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.into())
-}
 
 pub type Operation<'a> = (&'a str, i8, Option<&'a str>);
 
@@ -46,12 +41,7 @@ pub fn change(client: &mut Client, kind: i8, name: &str, operations: &[Operation
 
 /// (value, source) of a setting.
 fn described(client: &mut Client, topic: &m::TopicName, setting: &str) -> (String, i8) {
-    let resource = m::describe_configs_request::DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(topic.0.clone())
-        .with_configuration_keys(Some(vec![text(setting)]));
-    let request = m::DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let config = client.ask(&request, 4).expect("an answer").results.remove(0).configs.remove(0);
+    let config = client.describe_config(TOPIC, topic, setting);
     (config.value.expect("a value").to_string(), config.config_source)
 }
 
@@ -59,10 +49,7 @@ fn described(client: &mut Client, topic: &m::TopicName, setting: &str) -> (Strin
 #[test]
 fn a_topic_can_be_created_from_the_described_configs_of_another() {
     let broker = Broker::start();
-    let resource = m::describe_configs_request::DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_resource_name(broker.topic_with(1, &[("retention.ms", "5000000")]).0)
-        .with_configuration_keys(None);
+    let resource = config_resource(TOPIC, &broker.topic_with(1, &[("retention.ms", "5000000")]));
     let (request, mut client) = (m::DescribeConfigsRequest::default().with_resources(vec![resource]), broker.connect());
     let told = client.ask(&request, 4).expect("an answer").results.remove(0).configs;
     let all = told.iter().map(|config| (&*config.name, config.value.as_deref().expect(&config.name)));
@@ -91,20 +78,10 @@ fn incremental_alter_configs_sets_deletes_appends_and_subtracts_values() {
     is(1, &[("retention.ms", SET, Some(" +9000 "))], "retention.ms", "9000", 1);
     is(1, &[("preallocate", SET, Some("FALSE"))], "preallocate", "false", 1);
     is(1, &[("cleanup.policy", SET, Some("compact, delete,compact"))], "cleanup.policy", "compact,delete", 1);
-    is(
-        1,
-        &[("leader.replication.throttled.replicas", SET, Some("0:1,1:2"))],
-        "leader.replication.throttled.replicas",
-        "0:1,1:2",
-        1,
-    );
-    is(
-        1,
-        &[("leader.replication.throttled.replicas", SET, Some("*"))],
-        "leader.replication.throttled.replicas",
-        "*",
-        1,
-    );
+    let throttled = "leader.replication.throttled.replicas";
+    for replicas in ["0:1,1:2", "*"] {
+        is(1, &[(throttled, SET, Some(replicas))], throttled, replicas, 1);
+    }
 }
 
 #[test]
@@ -161,18 +138,14 @@ fn alter_configs_replaces_all_settings_of_a_topic() {
 
 #[test]
 fn a_shorter_topic_or_broker_retention_takes_effect_at_once() {
-    // The test cannot choose an external broker's settings.
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start_with(&["log.retention.check.interval.ms=50"]);
+    let Some(broker) = Broker::own(&["log.retention.check.interval.ms=50"]) else { return };
     let mut client = broker.connect();
     let old = super::client::batch_of(NOBODY, -1, &["a"], kafka_protocol::records::Compression::None, 1_000);
     let keeps = broker.topic_with(1, &[("retention.ms", "-1")]);
     let follows = broker.topic_with(1, &[]);
-    produce(&mut client, &keeps, vec![(0, old.clone())], 9);
+    client.produce(&keeps, old.clone());
     assert_eq!(change(&mut client, BROKER, "", &[("log.retention.hours", SET, Some("-1"))], 1), 0);
-    produce(&mut client, &follows, vec![(0, old)], 9);
+    client.produce(&follows, old);
     let earliest = |client: &mut Client, topic: &m::TopicName| list(client, topic, 0, -2, 5).2;
     assert_eq!(described(&mut client, &follows, "retention.ms"), ("-1".into(), 3));
     assert_eq!(change(&mut client, BROKER, "", &[("log.retention.ms", SET, Some("1000"))], 1), 0);
@@ -185,19 +158,11 @@ fn a_shorter_topic_or_broker_retention_takes_effect_at_once() {
 
 #[test]
 fn create_topics_and_describe_configs_report_the_same_retention() {
-    // The test cannot choose an external broker's settings.
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start_with(&["log.retention.hours=2"]);
+    let Some(broker) = Broker::own(&["log.retention.hours=2"]) else { return };
     let mut client = broker.connect();
     for version in 5..=7 {
         let name = m::TopicName(fresh("told"));
-        let topic = m::create_topics_request::CreatableTopic::default()
-            .with_name(name.clone())
-            .with_num_partitions(1)
-            .with_replication_factor(1);
-        let request = m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        let request = creation_of(new_topic(&name, 1));
         let configs = client.ask(&request, version).expect("an answer").topics.remove(0).configs.expect("its settings");
         let told = configs.into_iter().find(|config| *config.name == *"retention.ms").expect("it is one of them");
         let told = (told.value.expect("a value").to_string(), told.config_source);
@@ -226,7 +191,7 @@ fn grow(client: &mut Client, topic: &m::TopicName, count: i32, assigned: Option<
 fn create_partitions_only_increases_the_partition_count() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
     for version in 0..=3 {
         let count = i32::from(version) + 2;
         assert_eq!(grow(&mut client, &topic, count, None, version), 0, "v{version}");

@@ -6,55 +6,26 @@ mod piping;
 mod reading;
 mod refusals;
 
-use std::io::Write;
-use std::process::{Command, Stdio};
-
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::client::{Broker, Writer, batch, fresh, until};
-
-/// Returns a command whose three streams are pipes.
-fn command(bootstrap: &str, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    command.args(args).env("KATOMIC_BOOTSTRAP", bootstrap);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    command
-}
-
-/// Runs a command with this input. Returns whether it succeeded, its standard output and its standard error.
-fn piped(broker: &Broker, args: &[&str], input: &[u8]) -> (bool, Vec<u8>, String) {
-    let mut child = command(broker.addr(), args).spawn().expect("the binary was built with this test");
-    // A command that fails does not read all of its input.
-    let _ = child.stdin.take().expect("it is piped").write_all(input);
-    let output = child.wait_with_output().expect("it ends");
-    (output.status.success(), output.stdout, String::from_utf8(output.stderr).expect("text"))
-}
-
-/// The same for text.
-fn katomic(broker: &Broker, args: &[&str], input: &str) -> (bool, String, String) {
-    let (ok, out, err) = piped(broker, args, input.as_bytes());
-    (ok, String::from_utf8(out).expect("text"), err)
-}
+use super::client::{batch, fresh};
+use super::harness::{Broker, Cluster, Node, Output, found, katomic, until};
+use super::requests::text;
+use super::transactions::Producer;
 
 /// Runs a command that must fail, and returns its standard error.
 fn refused(broker: &Broker, args: &[&str], input: &str) -> String {
-    let (ok, out, err) = katomic(broker, args, input);
-    assert!(!ok, "{args:?}: {out}");
-    err
+    broker.cli(args).run_with(input).failed().err
 }
 
 fn rows(broker: &Broker, args: &[&str]) -> Vec<Value> {
-    let (ok, out, err) = katomic(broker, &[args, &["--json"]].concat(), "");
-    assert!(ok, "{args:?}: {err}");
-    serde_json::from_str::<Value>(&out).expect("JSON").as_array().expect("rows").clone()
+    output::document(broker, args).as_array().expect("rows").clone()
 }
 
 fn done(broker: &Broker, args: &[&str], input: &str) -> String {
-    let (ok, out, err) = katomic(broker, args, input);
-    assert!(ok, "{args:?}: {err}");
-    out
+    broker.cli(args).run_with(input).ok()
 }
 
 #[test]
@@ -65,8 +36,8 @@ fn the_cli_creates_produces_to_consumes_and_deletes_a_topic() {
     assert!(
         rows(&broker, &["topic", "list"]).iter().any(|row| row["topic"] == name.as_str() && row["partitions"] == 3)
     );
-    let (ok, _, err) = katomic(&broker, &["topic", "create", &name], "");
-    assert!(!ok && err.contains("TopicAlreadyExists"), "{err}");
+    let err = refused(&broker, &["topic", "create", &name], "");
+    assert!(err.contains("TopicAlreadyExists"), "{err}");
 
     let said =
         done(&broker, &["topic", "produce", &name, "--partition", "1", "--key-separator", ":"], "a:1\nb:2\nc:3\n");
@@ -87,8 +58,8 @@ fn the_cli_creates_produces_to_consumes_and_deletes_a_topic() {
     assert_eq!(of(&configs, "segment.ms")["value"], "60000");
 
     done(&broker, &["topic", "delete", &name], "");
-    let (ok, _, err) = katomic(&broker, &["topic", "describe", &name], "");
-    assert!(!ok && err.contains("UnknownTopicOrPartition"), "{err}");
+    let err = refused(&broker, &["topic", "describe", &name], "");
+    assert!(err.contains("UnknownTopicOrPartition"), "{err}");
 }
 
 #[test]
@@ -109,8 +80,8 @@ fn cli_produce_reports_what_other_partitions_stored_when_one_refuses_a_batch() {
     let broker = Broker::start();
     let topic = broker.topic_with(6, &[("max.message.bytes", "1000")]);
     let input = format!("bob:{}\nalice:small\n", "x".repeat(2_000));
-    let (ok, _, err) = katomic(&broker, &["topic", "produce", topic.as_str(), "-k", ":"], &input);
-    assert!(!ok && err.contains("line 1 exceeds max.message.bytes") && err.contains("MessageTooLarge"), "{err}");
+    let err = refused(&broker, &["topic", "produce", topic.as_str(), "-k", ":"], &input);
+    assert!(err.contains("line 1 exceeds max.message.bytes") && err.contains("MessageTooLarge"), "{err}");
     assert!(err.contains("the 0 records before line 1, and 1 later ones in other partitions"), "{err}");
     assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "small\n");
 }
@@ -121,12 +92,7 @@ fn cli_tables_escape_and_truncate_group_ids_and_transactional_ids() {
     let topic = broker.topic(1);
     let ids = [format!("{}\x1b[2J\nforged\u{9b}", fresh("cli")), format!("{}{}", fresh("cli"), "x".repeat(30_000))];
     for id in &ids {
-        let offsets = m::offset_commit_request::OffsetCommitRequestTopic::default()
-            .with_name(topic.clone())
-            .with_partitions(vec![Default::default()]);
-        let commit = m::OffsetCommitRequest::default()
-            .with_group_id(m::GroupId(StrBytes::from_string(id.clone())))
-            .with_topics(vec![offsets]);
+        let commit = super::members::commit_of(&m::GroupId(text(id)), &topic, 0);
         assert_eq!(broker.connect().ask(&commit, 8).expect("an answer").topics[0].partitions[0].error_code, 0);
         open_transaction(&broker, &topic, &StrBytes::from_string(id.clone()));
     }
@@ -139,19 +105,16 @@ fn cli_tables_escape_and_truncate_group_ids_and_transactional_ids() {
     }
 }
 
-/// Runs a node that cannot start, because its data directory is below a file. Returns the exit code and standard error.
-fn failed_start(variable: &str, value: &str) -> (Option<i32>, String) {
+/// Runs a node that cannot start, because its data directory is below a file.
+fn failed_start(variable: &str, value: &str) -> Output {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
-    let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    node.args(["serve", "--data-dir"]).arg(file.path().join("data")).env(variable, value);
-    let output = node.output().expect("it runs");
-    (output.status.code(), String::from_utf8(output.stderr).expect("text"))
+    Node::serve().data_dir(file.path().join("data")).env(variable, value).refusal()
 }
 
 #[test]
 fn a_non_boolean_bypass_fsync_value_fails_startup() {
     for value in ["\"false\"", "disabled", "fasle"] {
-        let (code, err) = failed_start("KATOMIC_UNSAFE_BYPASS_FSYNC", value);
+        let Output { code, err, .. } = failed_start("KATOMIC_UNSAFE_BYPASS_FSYNC", value);
         assert!(code == Some(2) && err.contains("KATOMIC_UNSAFE_BYPASS_FSYNC take true or false"), "{value}: {err}");
     }
 }
@@ -159,10 +122,10 @@ fn a_non_boolean_bypass_fsync_value_fails_startup() {
 #[test]
 fn a_fatal_error_is_printed_under_every_log_filter() {
     for filter in ["warning", "off", "katomic::log=debug", "katomic=off", "katomic::fatal=off"] {
-        let (code, err) = failed_start("KATOMIC_LOG", filter);
+        let Output { code, err, .. } = failed_start("KATOMIC_LOG", filter);
         assert!(code == Some(1) && err.contains("the node stopped error=data directory"), "{filter}: {err}");
     }
-    let (code, err) = failed_start("KATOMIC_LOG", "verbose");
+    let Output { code, err, .. } = failed_start("KATOMIC_LOG", "verbose");
     assert!(code == Some(2) && err.contains("verbose is no level"), "{err}");
 }
 
@@ -176,8 +139,8 @@ fn the_cli_describes_resets_and_deletes_a_group() {
     let reset = ["group", "reset", &group, "--create", "--topic", &name, "--to"];
     let would = rows(&broker, &[&reset[..], &["3"]].concat());
     assert_eq!((&would[0]["after"], &would[0]["done"]), (&json!(3), &json!(false)));
-    let (ok, _, err) = katomic(&broker, &["group", "describe", &group], "");
-    assert!(!ok, "nothing was done, so there is no group: {err}");
+    let Output { is_ok, err, .. } = broker.cli(&["group", "describe", &group]).run();
+    assert!(!is_ok, "nothing was done, so there is no group: {err}");
 
     rows(&broker, &[&reset[..], &["3", "--execute"]].concat());
     let described = rows(&broker, &["group", "describe", &group]);
@@ -197,20 +160,8 @@ fn the_cli_describes_resets_and_deletes_a_group() {
 
 /// Leaves a transaction open that has one record in the topic.
 pub fn open_transaction(broker: &Broker, topic: &m::TopicName, id: &StrBytes) {
-    let mut client = broker.connect();
-    let init = m::InitProducerIdRequest::default()
-        .with_transactional_id(Some(m::TransactionalId(id.clone())))
-        .with_transaction_timeout_ms(60_000);
-    let pair = client.ask(&init, 4).expect("an answer");
-    let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
-    let data = m::produce_request::PartitionProduceData::default().with_records(Some(batch(writer, 0, &["x"])));
-    let data = m::produce_request::TopicProduceData::default().with_name(topic.clone()).with_partition_data(vec![data]);
-    let produce = m::ProduceRequest::default()
-        .with_transactional_id(Some(m::TransactionalId(id.clone())))
-        .with_acks(-1)
-        .with_timeout_ms(10_000)
-        .with_topic_data(vec![data]);
-    assert_eq!(client.ask(&produce, 12).expect("an answer").responses[0].partition_responses[0].error_code, 0);
+    let mut producer = Producer::over(broker.connect(), &m::TransactionalId(id.clone()));
+    assert_eq!(producer.produce(topic, batch(producer.writer, 0, &["x"]), 12).0, 0);
 }
 
 #[test]
@@ -226,8 +177,8 @@ fn the_cli_lists_describes_and_aborts_an_open_transaction() {
     let described = of(rows(&broker, &["txn", "describe", &id]));
     assert_eq!(described["topics"], json!([format!("{}[0]", topic.as_str())]));
     done(&broker, &["txn", "abort", &id], "");
-    let (ok, _, err) = katomic(&broker, &["txn", "abort", &id], "");
-    assert!(!ok && err.contains("no open transaction"), "{err}");
+    let err = refused(&broker, &["txn", "abort", &id], "");
+    assert!(err.contains("no open transaction"), "{err}");
     assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "");
 }
 
@@ -239,13 +190,10 @@ fn the_data_of_a_stopped_node_is_checked_and_damage_is_found() {
     done(&broker, &["topic", "create", &name, "--partitions", "1"], "");
     done(&broker, &["topic", "produce", &name], &"a line of some length\n".repeat(5_000));
     let directory = dir.to_str().expect("text").to_owned();
-    let (ok, _, err) = katomic(&broker, &["check", &directory], "");
-    assert!(!ok && err.contains("in use by another process"), "{err}");
+    let err = refused(&broker, &["check", &directory], "");
+    assert!(err.contains("in use by another process"), "{err}");
 
-    let index = |name: &str| {
-        let (_, status) = broker.page("/v1/cluster/status").expect("it is ours");
-        serde_json::from_str::<Value>(&status).expect("JSON")[name].as_u64().unwrap_or(0)
-    };
+    let index = |name: &str| broker.json("/v1/cluster/status")[name].as_u64().unwrap_or(0);
     let written = index("committed");
     // One may have been taken of all that was there: without anything new there is no other.
     done(&broker, &["topic", "produce", &name], "the last\n");
@@ -269,8 +217,8 @@ fn the_data_of_a_stopped_node_is_checked_and_damage_is_found() {
     let mut bytes = std::fs::read(&segment).expect("it is there");
     bytes[1_000] ^= 1;
     std::fs::write(&segment, bytes).expect("it is ours");
-    let (ok, out, _) = katomic(&broker, &["check", &directory], "");
-    assert!(!ok && out.contains("the checksum does not match"), "{out}");
+    let Output { is_ok, out, .. } = broker.cli(&["check", &directory]).run();
+    assert!(!is_ok && out.contains("the checksum does not match"), "{out}");
 }
 
 #[test]
@@ -278,11 +226,9 @@ fn bench_measures_writes_and_deletes_only_its_own_topic() {
     let broker = Broker::start();
     let name = fresh("bench").to_string();
     let args = ["bench", "--topic", &name, "--clients", "3", "--records", "10", "--size", "100", "--seconds", "1"];
-    let mut measured = Vec::new();
     // If the machine stalls for that second, each client sends only one request.
-    until("clients ask more than once", || {
-        measured = rows(&broker, &args);
-        measured[0]["requests"].as_f64().expect("a number") > 3.0
+    let measured = found("clients ask more than once", || {
+        Some(rows(&broker, &args)).filter(|measured| measured[0]["requests"].as_f64().expect("a number") > 3.0)
     });
     let number = |column: &str| measured[0][column].as_f64().expect("a number");
     assert!(number("p50_ms") > 0.0 && number("p99_ms") <= number("max_ms"), "{measured:?}");
@@ -291,8 +237,8 @@ fn bench_measures_writes_and_deletes_only_its_own_topic() {
     assert!(number("records_per_s") <= most && number("records_per_s") > 0.1 * most, "{measured:?}");
     assert!(rows(&broker, &["topic", "list"]).iter().all(|row| row["topic"] != name.as_str()));
     done(&broker, &["topic", "create", &name], "");
-    let (ok, _, err) = katomic(&broker, &args, "");
-    assert!(!ok && err.contains("TopicAlreadyExists"), "somebody's topic is not written to, nor deleted: {err}");
+    let err = refused(&broker, &args, "");
+    assert!(err.contains("TopicAlreadyExists"), "somebody's topic is not written to, nor deleted: {err}");
     assert!(rows(&broker, &["topic", "list"]).iter().any(|row| row["topic"] == name.as_str()));
 }
 

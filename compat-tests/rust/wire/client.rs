@@ -1,311 +1,16 @@
-//! Test helpers: a broker, a raw connection to it, and builders for record batches.
+//! Test helpers: a raw connection to a broker, and builders for record batches.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages as m;
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, RequestHeader};
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, encode_request_header_into_buffer};
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
-
-pub use crate::ports::port;
-
-/// A broker: a node started for one test, or the one that `BOOTSTRAP` names.
-pub struct Broker {
-    addr: String,
-    started: Option<(Child, tempfile::TempDir)>,
-    /// Of the node as it was started first.
-    admin: String,
-    settings: Vec<String>,
-}
-
-impl Broker {
-    pub fn start() -> Self {
-        Self::start_with(&[])
-    }
-
-    /// A node with these broker settings; a broker that runs has its own.
-    pub fn start_with(settings: &[&str]) -> Self {
-        Self::start_by(Command::new(env!("CARGO_BIN_EXE_katomic")), settings)
-    }
-
-    /// A node with that file as its configuration.
-    pub fn start_with_file(file: &std::path::Path) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command.env("KATOMIC_CONFIG", file);
-        Self::start_by(command, &[])
-    }
-
-    /// A node whose shell lets it open so many files, as long as it does not ask for more.
-    pub fn start_with_few_files(count: u32) -> Self {
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("ulimit -Sn {count} && exec \"$0\" \"$@\""), env!("CARGO_BIN_EXE_katomic")]);
-        Self::start_by(shell, &[])
-    }
-
-    /// A node whose data is below that directory.
-    pub fn start_in(dir: &std::path::Path, settings: &[&str]) -> Self {
-        Self::start_at(Command::new(env!("CARGO_BIN_EXE_katomic")), tempfile::tempdir_in(dir).unwrap(), settings)
-    }
-
-    /// Starts a node that traces this share of its requests, and all that take over a millisecond. Returns `None` if
-    /// `BOOTSTRAP` is set.
-    pub fn start_traced(collector: &str, share: &str) -> Option<Self> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command
-            .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{collector}"))
-            .env("OTEL_SERVICE_NAME", "wire")
-            .env("OTEL_TRACES_SAMPLER_ARG", share);
-        let ours = std::env::var("BOOTSTRAP").is_err();
-        ours.then(|| Self::start_by(command, &["katomic.slow.request.ms=1"]))
-    }
-
-    pub fn start_by(command: Command, settings: &[&str]) -> Self {
-        if let Ok(addr) = std::env::var("BOOTSTRAP") {
-            let broker = Self { addr, started: None, admin: String::new(), settings: Vec::new() };
-            broker.wait_for_its_coordinators();
-            return broker;
-        }
-        Self::start_at(command, tempfile::tempdir().unwrap(), settings)
-    }
-
-    fn start_at(mut command: Command, dir: tempfile::TempDir, settings: &[&str]) -> Self {
-        let (addr, admin, rpc) = (port(), port(), port());
-        let node = command
-            .args(["serve", "--kafka-addr", &addr, "--admin-addr", &admin, "--rpc-addr", &rpc, "--data-dir"])
-            .arg(dir.path().join("data"))
-            .args(settings.iter().flat_map(|setting| ["--set", setting]))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(std::fs::File::create(dir.path().join("log")).unwrap())
-            .spawn()
-            .expect("the binary was built with this test");
-        let settings = settings.iter().map(ToString::to_string).collect();
-        let broker = Self { addr, started: Some((node, dir)), admin, settings };
-        broker.wait_until_it_serves();
-        broker
-    }
-
-    /// Kills the node and starts it again with its data and settings; false if it is not ours.
-    pub fn restart(&mut self) -> bool {
-        let ours = self.start_again();
-        if ours {
-            self.wait_until_it_serves();
-        }
-        ours
-    }
-
-    /// The same, without waiting for it.
-    pub fn start_again(&mut self) -> bool {
-        let Some((node, dir)) = &mut self.started else { return false };
-        node.kill().unwrap();
-        node.wait().unwrap();
-        self.admin = port();
-        *node = Command::new(env!("CARGO_BIN_EXE_katomic"))
-            .args(["serve", "--kafka-addr", &self.addr, "--admin-addr", &self.admin])
-            .args(["--rpc-addr", &port(), "--data-dir"])
-            .arg(dir.path().join("data"))
-            .args(self.settings.iter().flat_map(|setting| ["--set", setting]))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(std::fs::File::create(dir.path().join("log")).unwrap())
-            .spawn()
-            .expect("the binary was built with this test");
-        true
-    }
-
-    /// A starting process tells nobody when its port is open.
-    fn wait_until_it_serves(&self) {
-        let request = m::InitProducerIdRequest::default().with_transactional_id(None);
-        until("the node serves", || {
-            let Ok(stream) = TcpStream::connect(&self.addr) else { return false };
-            Client::over(stream).ask(&request, 4).is_some_and(|pair| pair.error_code == 0)
-        });
-    }
-
-    /// Apache Kafka makes the topics behind its coordinators when they are first asked for.
-    fn wait_for_its_coordinators(&self) {
-        static READY: std::sync::Once = std::sync::Once::new();
-        READY.call_once(|| {
-            let find = m::FindCoordinatorRequest::default().with_key(fresh("any")).with_key_type(1);
-            let find_group = m::FindCoordinatorRequest::default().with_key(fresh("any")).with_key_type(0);
-            let init = m::InitProducerIdRequest::default()
-                .with_transactional_id(Some(m::TransactionalId(fresh("any"))))
-                .with_transaction_timeout_ms(1_000);
-            until("the coordinators serve", || {
-                let mut client = self.connect();
-                [&find, &find_group].iter().all(|find| client.ask(*find, 3).expect("an answer").error_code == 0)
-                    && client.ask(&init, 4).expect("an answer").error_code == 0
-            });
-        });
-    }
-
-    pub fn addr(&self) -> &str {
-        &self.addr
-    }
-
-    /// Where the pages for operators are, if this test started the node.
-    pub fn admin(&self) -> Option<&str> {
-        self.started.as_ref().map(|_| self.admin.as_str())
-    }
-
-    pub fn connect(&self) -> Client {
-        Client::over(TcpStream::connect(&self.addr).expect("the broker accepts"))
-    }
-
-    /// A number of the node's metrics page, if this test started it; a series that is not there is 0.
-    pub fn metric(&self, name: &str) -> Option<f64> {
-        let page = self.page("/metrics")?.1;
-        let series = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        Some(series.map_or(0.0, |value| value.trim().parse().expect("a number")))
-    }
-
-    /// Status and body of a page for operators, if this test started the node.
-    pub fn page(&self, path: &str) -> Option<(u16, String)> {
-        self.started.as_ref()?;
-        Some(page_of(&self.admin, path).expect("the node's pages are served"))
-    }
-
-    /// Memory of the node, if this test started it.
-    pub fn resident_bytes(&self) -> Option<u64> {
-        let (node, _) = self.started.as_ref()?;
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).ok()?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-        let kib: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number of kB");
-        Some(kib << 10)
-    }
-
-    /// Descriptors that the node has open, if this test started it.
-    pub fn open_files(&self) -> Option<usize> {
-        let (node, _) = self.started.as_ref()?;
-        Some(std::fs::read_dir(format!("/proc/{}/fd", node.id())).expect("it runs").count())
-    }
-
-    /// Data directory and process, if this test started it.
-    pub fn data_dir(&self) -> Option<std::path::PathBuf> {
-        self.started.as_ref().map(|(_, dir)| dir.path().join("data"))
-    }
-
-    /// Sends the node a signal, if this test started it.
-    pub fn signal(&self, signal: &str) {
-        if let Some((node, _)) = &self.started {
-            assert!(
-                Command::new("sh")
-                    .args(["-c", "kill $0 $1", signal, &node.id().to_string()])
-                    .status()
-                    .unwrap()
-                    .success()
-            );
-        }
-    }
-
-    /// Stops the node with SIGTERM, and keeps its directory.
-    pub fn terminate(&mut self) {
-        self.signal("-TERM");
-        if let Some((node, _)) = &mut self.started {
-            assert!(node.wait().unwrap().success());
-        }
-    }
-
-    /// What the node has logged since its last start.
-    pub fn log(&self) -> String {
-        let (_, dir) = self.started.as_ref().expect("this test started the node");
-        std::fs::read_to_string(dir.path().join("log")).unwrap()
-    }
-
-    /// Ends the node without a word, and keeps its directory.
-    pub fn kill(&mut self) {
-        if let Some((node, _)) = &mut self.started {
-            node.kill().unwrap();
-            node.wait().unwrap();
-        }
-    }
-
-    /// Whether what runs is not ours: some answers differ on purpose.
-    pub fn is_kafka(&self) -> bool {
-        self.started.is_none() && std::env::var("TARGET").is_ok_and(|target| target == "kafka")
-    }
-
-    /// A topic that no other test has.
-    pub fn topic(&self, partitions: i32) -> m::TopicName {
-        self.topic_with(partitions, &[])
-    }
-
-    pub fn topic_with(&self, partitions: i32, configs: &[(&str, &str)]) -> m::TopicName {
-        use m::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-        let name = m::TopicName(fresh("wire"));
-        let configs = configs.iter().map(|(name, value)| {
-            CreatableTopicConfig::default()
-                .with_name(StrBytes::from_string((*name).into()))
-                .with_value(Some(StrBytes::from_string((*value).into())))
-        });
-        let topic = CreatableTopic::default()
-            .with_name(name.clone())
-            .with_num_partitions(partitions)
-            .with_replication_factor(1)
-            .with_configs(configs.collect());
-        let request = m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let response = self.connect().ask(&request, 7).expect("an answer");
-        assert_eq!(response.topics[0].error_code, 0, "{:?}", response.topics[0].error_message);
-        // Apache Kafka answers before the partitions have leaders.
-        until("the topic's partitions serve", || {
-            let mut client = self.connect();
-            (0..partitions).all(|partition| super::offsets::list(&mut client, &name, partition, -1, 5).0 == 0)
-        });
-        name
-    }
-
-    pub fn topic_id(&self, name: &m::TopicName) -> uuid::Uuid {
-        use m::metadata_request::MetadataRequestTopic;
-        let topic = MetadataRequestTopic::default().with_name(Some(name.clone()));
-        let request = m::MetadataRequest::default().with_topics(Some(vec![topic]));
-        self.connect().ask(&request, 12).expect("an answer").topics[0].topic_id
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        if let Some((node, dir)) = &mut self.started {
-            let _ = node.kill();
-            let _ = node.wait();
-            if std::thread::panicking() {
-                let log = std::fs::read_to_string(dir.path().join("log"));
-                eprintln!("--- the node's log\n{}", log.unwrap_or_default());
-            }
-        }
-    }
-}
-
-/// Status and body of a page for operators; None if nobody listens there.
-pub fn page_of(addr: &str, path: &str) -> Option<(u16, String)> {
-    asked(addr, "GET", path)
-}
-
-/// The same, by any method.
-pub fn asked(addr: &str, method: &str, path: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect(addr).ok()?;
-    stream.set_read_timeout(Some(Duration::from_secs(60))).ok()?;
-    stream.write_all(format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).ok()?;
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
-}
-
-/// Asks again until it is so: of another process nothing else can be known.
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "not within a minute: {what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
 
 /// A name that no other test, and no earlier run against the same broker, has used.
 pub fn fresh(prefix: &str) -> StrBytes {
@@ -322,6 +27,11 @@ pub struct Client {
 }
 
 impl Client {
+    /// Returns `None` if nothing listens there.
+    pub fn connect(address: &str) -> Option<Self> {
+        TcpStream::connect(address).ok().map(Self::over)
+    }
+
     pub fn over(stream: TcpStream) -> Self {
         stream.set_nodelay(true).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
@@ -335,10 +45,7 @@ impl Client {
 
     /// A connection that has told its software, as clients do first.
     pub fn introduced(mut self, software: &'static str) -> Self {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(software))
-            .with_client_software_version(StrBytes::from_static_str("1.0"));
-        assert_eq!(self.ask(&request, 3).expect("an answer").error_code, 0);
+        assert_eq!(self.ask(&hello(software), 3).expect("an answer").error_code, 0);
         self
     }
 
@@ -401,6 +108,11 @@ impl Client {
     }
 }
 
+/// Returns the ApiVersions request by which a client names its software.
+pub fn hello(software: &'static str) -> ApiVersionsRequest {
+    ApiVersionsRequest::default().with_client_software_name(software.into()).with_client_software_version("1.0".into())
+}
+
 /// A frame of any API and version.
 pub fn framed(key: i16, version: i16, id: i32, body: &[u8]) -> Vec<u8> {
     framed_by("wire", key, version, id, body)
@@ -439,6 +151,9 @@ pub struct Writer {
 /// Not idempotent.
 pub const NOBODY: Writer = Writer { id: -1, epoch: -1, transactional: false };
 
+pub const CODECS: [Compression; 5] =
+    [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+
 /// The wall clock.
 pub fn now_ms() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64
@@ -456,28 +171,51 @@ pub fn batch_of(writer: Writer, sequence: i32, values: &[&str], compression: Com
 
 /// The same, each record with a time of its own.
 pub fn batch_at(writer: Writer, sequence: i32, timed: &[(&str, i64)], compression: Compression) -> Bytes {
-    let records: Vec<Record> = timed
-        .iter()
-        .enumerate()
-        .map(|(at, (value, time))| Record {
-            transactional: writer.transactional,
-            control: false,
-            partition_leader_epoch: -1,
-            producer_id: writer.id,
-            producer_epoch: writer.epoch,
-            timestamp_type: TimestampType::Creation,
-            offset: at as i64,
-            sequence: sequence + at as i32, // the encoder would begin another batch at a gap
-            timestamp: *time,
-            key: None,
-            value: Some(Bytes::from(value.to_string())),
-            headers: Default::default(),
-            delete_horizon: false,
-        })
-        .collect();
-    let mut out = BytesMut::new();
+    let records = (0..)
+        .zip(timed)
+        .map(|(at, (value, time))| Record { timestamp: *time, ..record(writer, sequence, at, Some(value)) });
+    encode(records, compression)
+}
+
+/// Returns the record at a position of a batch that begins with `sequence`. It has no key and the current time.
+pub fn record(writer: Writer, sequence: i32, at: i32, value: Option<&str>) -> Record {
+    Record {
+        transactional: writer.transactional,
+        control: false,
+        partition_leader_epoch: -1,
+        producer_id: writer.id,
+        producer_epoch: writer.epoch,
+        timestamp_type: TimestampType::Creation,
+        offset: at.into(),
+        sequence: sequence + at, // the encoder would begin another batch at a gap
+        timestamp: now_ms(),
+        key: None,
+        value: value.map(|value| value.to_owned().into()),
+        headers: Default::default(),
+        delete_horizon: false,
+    }
+}
+
+/// Returns a batch of one record with a key.
+pub fn keyed_by(writer: Writer, sequence: i32, key: impl AsRef<[u8]>, value: &str) -> Bytes {
+    let key = Some(Bytes::copy_from_slice(key.as_ref()));
+    encode([Record { key, ..record(writer, sequence, 0, Some(value)) }], Compression::None)
+}
+
+pub fn encode(records: impl IntoIterator<Item = Record>, compression: Compression) -> Bytes {
+    let (records, mut out) = (Vec::from_iter(records), BytesMut::new());
     RecordBatchEncoder::encode(&mut out, &records, &RecordEncodeOptions { version: 2, compression }).unwrap();
     out.freeze()
+}
+
+/// Bytes that no codec makes much smaller.
+pub fn noise(length: usize) -> String {
+    let mut state = 7u64;
+    let mut next = || {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        char::from(b'!' + (state >> 33) as u8 % 90)
+    };
+    (0..length).map(|_| next()).collect()
 }
 
 /// The batch with other header bytes, and its CRC made right again.
@@ -487,6 +225,17 @@ pub fn patched(batch: &Bytes, at: usize, with: &[u8]) -> Bytes {
     let crc = crc32c::crc32c(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     Bytes::from(bytes)
+}
+
+/// Splits fetched bytes into batches, and returns each with the offset after it.
+pub fn batches_of(mut bytes: Bytes) -> Vec<(i64, Bytes)> {
+    let mut batches = Vec::new();
+    while !bytes.is_empty() {
+        let batch = bytes.split_to(12 + (&bytes[8..]).get_u32() as usize);
+        let (base_offset, last_delta) = ((&batch[..]).get_i64(), (&batch[23..]).get_i32());
+        batches.push((base_offset + i64::from(last_delta) + 1, batch));
+    }
+    batches
 }
 
 /// (offset, value) of every record; Kafka's control records aside.

@@ -4,255 +4,29 @@
 
 mod forming;
 
-use std::net::TcpStream;
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_protocol::messages as m;
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, GroupId, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use serde_json::Value;
 
-use super::client::{Client, NOBODY, Writer, asked, batch, fresh, port, records_of, until};
+use super::client::{Client, NOBODY, Writer, batch, fresh, records_of};
+use super::harness::{Cluster, Signal, found, until};
+use super::requests::{init_of, text};
 
 const NOT_LEADER: i16 = 6;
 const TIMED_OUT: i16 = 7;
 const LOADING: i16 = 14;
 const NO_COORDINATOR: i16 = 15;
 const NOT_COORDINATOR: i16 = 16;
-const ALREADY_EXISTS: i16 = 36;
-const NOT_CONTROLLER: i16 = 41;
 
-/// Three nodes with ids 1 to 3, in racks r1 to r3.
-pub struct Cluster {
-    nodes: Vec<Child>,
-    /// Where clients reach each.
-    pub addrs: Vec<String>,
-    /// Where operators do.
-    pub admin: Vec<String>,
-    /// Where the others do.
-    pub rpc: Vec<String>,
-    /// What `{http}` in a setting stands for.
-    pub http: Vec<String>,
-    settings: Vec<String>,
-    dir: tempfile::TempDir,
-}
-
-impl Cluster {
-    /// Once every node serves.
-    pub fn start(settings: &[&str]) -> Option<Self> {
-        if std::env::var("BOOTSTRAP").is_ok() {
-            return None;
-        }
-        let dir = tempfile::tempdir().unwrap();
-        let ports = || (0..3).map(|_| port()).collect();
-        let (addrs, admin, rpc) = (ports(), ports(), ports());
-        let settings = settings.iter().map(|setting| (*setting).to_owned()).collect();
-        let mut cluster = Self { nodes: Vec::new(), addrs, admin, rpc, http: ports(), settings, dir };
-        cluster.nodes = (1..=3).map(|node| cluster.launch(node)).collect();
-        until("a leader serves", || cluster.leader().is_some());
-        // A node that still replays its log refuses what an operator asks of it.
-        until("every node serves", || {
-            let ready = |admin: &String| asked(admin, "GET", "/v1/status/ready").is_some_and(|(code, _)| code == 200);
-            cluster.admin.iter().all(ready)
-        });
-        Some(cluster)
-    }
-
-    fn launch(&self, node: usize) -> Child {
-        let at = node - 1;
-        let log = std::fs::File::options().append(true).create(true).open(self.dir.path().join(format!("log-{at}")));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command
-            .args(["serve", "--node-id", &node.to_string(), "--rack", &format!("r{node}")])
-            .args(["--kafka-addr", &self.addrs[at], "--rpc-addr", &self.rpc[at], "--admin-addr", &self.admin[at]])
-            .args(["--seeds", &self.rpc.join(","), "--data-dir"])
-            .arg(self.dir.path().join(format!("data-{at}")))
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log.unwrap());
-        for setting in &self.settings {
-            command.args(["--set", &setting.replace("{http}", &self.http[at])]);
-        }
-        command.spawn().expect("the binary was built with this test")
-    }
-
-    /// Kills nodes and starts them again under other ports.
-    pub fn relocate(&mut self, nodes: &[usize]) {
-        for node in nodes {
-            self.kill(*node);
-            (self.addrs[node - 1], self.admin[node - 1], self.rpc[node - 1]) = (port(), port(), port());
-        }
-        for node in nodes {
-            self.nodes[node - 1] = self.launch(*node);
-        }
-    }
-
-    /// Kills a node and starts it again. These further settings hold for every later start.
-    pub fn restart(&mut self, node: usize, settings: &[&str]) {
-        self.kill(node);
-        self.settings.extend(settings.iter().map(ToString::to_string));
-        self.nodes[node - 1] = self.launch(node);
-    }
-
-    /// Kills a node and starts it with an empty directory.
-    pub fn empty(&mut self, node: usize) {
-        self.kill(node);
-        std::fs::remove_dir_all(self.dir.path().join(format!("data-{}", node - 1))).unwrap();
-        self.nodes[node - 1] = self.launch(node);
-    }
-
-    pub fn data_dir(&self, node: usize) -> std::path::PathBuf {
-        self.dir.path().join(format!("data-{}", node - 1))
-    }
-
-    pub fn connect(&self, node: usize) -> Option<Client> {
-        let client = Client::over(TcpStream::connect(&self.addrs[node - 1]).ok()?);
-        Some(client)
-    }
-
-    pub fn metadata(&self, node: usize, topic: Option<&TopicName>) -> Option<m::MetadataResponse> {
-        use m::metadata_request::MetadataRequestTopic;
-        let topics = topic.map(|topic| vec![MetadataRequestTopic::default().with_name(Some(topic.clone()))]);
-        let request = m::MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.connect(node)?.ask(&request, 12)
-    }
-
-    /// The node that serves as the leader.
-    pub fn leader(&self) -> Option<usize> {
-        let init = m::InitProducerIdRequest::default().with_transactional_id(Some(m::TransactionalId(fresh("any"))));
-        let init = init.with_transaction_timeout_ms(1_000);
-        (1..=3).find(|node| {
-            self.connect(*node).and_then(|mut client| client.ask(&init, 4)).is_some_and(|answer| answer.error_code == 0)
-        })
-    }
-
-    /// The same, once there is one: a machine that stands still for half a second is reason enough for an election.
-    pub fn await_leader(&self) -> usize {
-        let mut leader = None;
-        until("a leader serves", || {
-            leader = self.leader();
-            leader.is_some()
-        });
-        leader.unwrap()
-    }
-
-    /// Who leads, in which term, and who is out of step, if all nodes that run say the same.
-    fn standing(&self) -> Option<(usize, Value, Value)> {
-        let told = |admin: &String| {
-            let page = |path| serde_json::from_str::<Value>(&asked(admin, "GET", path)?.1).ok();
-            let (health, view) = (page("/v1/cluster/health_overview")?, page("/v1/cluster_view")?);
-            Some((health["controller_id"].clone(), view["version"].clone(), health["nodes_down"].clone()))
-        };
-        let mut told: Vec<_> = self.admin.iter().filter_map(told).collect();
-        told.dedup();
-        let (leader, term, down) = told.pop().filter(|_| told.is_empty())?;
-        Some((usize::try_from(leader.as_i64()?).ok()?, term, down))
-    }
-
-    /// What `look` finds, which is told who leads. It looks again if another node was elected meanwhile: what it saw
-    /// then proves nothing.
-    pub fn while_led<T>(&self, mut look: impl FnMut(usize) -> T) -> T {
-        let mut found = None;
-        until("nobody else is elected meanwhile", || {
-            let Some(before) = self.standing().filter(|_| self.leader().is_some()) else { return false };
-            let looked = catch_unwind(AssertUnwindSafe(|| look(before.0)));
-            let undisturbed = self.standing().as_ref() == Some(&before);
-            match looked {
-                Ok(seen) => found = Some(seen),
-                Err(failure) if undisturbed => resume_unwind(failure),
-                Err(_) => {}
-            }
-            undisturbed
-        });
-        found.unwrap()
-    }
-
-    /// A topic of one partition, asked for at `node`, which waits so long for somebody to lead.
-    fn created_by(&self, node: usize, patience: Duration) -> TopicName {
-        use m::create_topics_request::CreatableTopic;
-        let name = TopicName(fresh("cluster"));
-        let topic = CreatableTopic::default().with_name(name.clone()).with_num_partitions(1).with_replication_factor(3);
-        let request = m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        let began = Instant::now();
-        let mut may_exist = false;
-        until("the topic is created", || {
-            let response = self.connect(node).and_then(|mut client| client.ask(&request, 7));
-            let code = response.as_ref().map_or(TIMED_OUT, |response| response.topics[0].error_code);
-            let done = code == 0 || (code == ALREADY_EXISTS && may_exist);
-            // Who stops leading meanwhile does not know whether it was done.
-            let again = code == TIMED_OUT || (code == NOT_CONTROLLER && began.elapsed() >= patience);
-            assert!(done || again, "{response:?}");
-            may_exist = true;
-            done
-        });
-        name
-    }
-
-    /// The same, known by every node.
-    pub fn topic_by(&self, node: usize) -> TopicName {
-        let name = self.created_by(node, Duration::ZERO);
-        until("every node has the topic", || {
-            (1..=3).all(|node| self.metadata(node, Some(&name)).is_some_and(|answer| answer.topics[0].error_code == 0))
-        });
-        name
-    }
-
-    pub fn signal(&self, node: usize, signal: &str) {
-        let pid = self.nodes[node - 1].id().to_string();
-        assert!(Command::new("sh").args(["-c", "kill $0 $1", signal, &pid]).status().unwrap().success());
-    }
-
-    /// Stops a node with SIGTERM.
-    pub fn terminate(&mut self, node: usize) {
-        self.signal(node, "-TERM");
-        assert!(self.nodes[node - 1].wait().unwrap().success());
-    }
-
-    pub fn kill(&mut self, node: usize) {
-        self.nodes[node - 1].kill().unwrap();
-        self.nodes[node - 1].wait().unwrap();
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for (at, node) in self.nodes.iter_mut().enumerate() {
-            let _ = node.kill();
-            let _ = node.wait();
-            if std::thread::panicking() {
-                let log = std::fs::read_to_string(self.dir.path().join(format!("log-{at}")));
-                eprintln!("--- the log of node {}\n{}", at + 1, log.unwrap_or_default());
-            }
-        }
-    }
+fn write_of(topic: &TopicName, writer: Writer, sequence: i32, value: &str) -> m::ProduceRequest {
+    crate::producing::request(topic, vec![(0, batch(writer, sequence, &[value]))])
 }
 
 fn produce(client: &mut Client, topic: &TopicName, value: &str, version: i16) -> Option<m::ProduceResponse> {
-    produce_as(client, topic, NOBODY, -1, value, version)
-}
-
-fn produce_as(
-    client: &mut Client,
-    topic: &TopicName,
-    writer: Writer,
-    sequence: i32,
-    value: &str,
-    version: i16,
-) -> Option<m::ProduceResponse> {
-    use m::produce_request::{PartitionProduceData, TopicProduceData};
-    let data = PartitionProduceData::default().with_records(Some(batch(writer, sequence, &[value])));
-    let data = TopicProduceData::default().with_name(topic.clone()).with_partition_data(vec![data]);
-    let request = m::ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![data]);
-    client.ask(&request, version)
-}
-
-/// A new idempotent producer.
-fn new_writer(client: &mut Client) -> Option<Writer> {
-    let init = m::InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1_000);
-    let pair = client.ask(&init, 4).filter(|answer| answer.error_code == 0)?;
-    Some(Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: false })
+    client.ask(&write_of(topic, NOBODY, -1, value), version)
 }
 
 /// Produces until it is acknowledged, by whoever leads: stored once, however often it is sent.
@@ -261,39 +35,21 @@ pub fn produce_somewhere(cluster: &Cluster, topic: &TopicName, value: &str) {
     until("a record is acknowledged", || {
         (1..=3).any(|node| {
             let Some(mut client) = cluster.connect(node) else { return false };
-            writer = writer.or_else(|| new_writer(&mut client));
+            writer = writer.or_else(|| client.new_writer());
             let Some(writer) = writer else { return false };
-            let answer = produce_as(&mut client, topic, writer, 0, value, 9);
+            let answer = client.ask(&write_of(topic, writer, 0, value), 9);
             answer.is_some_and(|answer| answer.responses[0].partition_responses[0].error_code == 0)
         })
     });
 }
 
-pub fn fetch(
-    client: &mut Client,
-    topic: &TopicName,
-    from: i64,
-    rack: &str,
-) -> Option<m::fetch_response::PartitionData> {
+pub fn fetch(client: &mut Client, topic: &TopicName, from: i64, rack: &str) -> Option<PartitionData> {
     fetch_within(500, client, topic, from, rack)
 }
 
 /// The same by a long poll of so many milliseconds.
-fn fetch_within(
-    wait_ms: i32,
-    client: &mut Client,
-    topic: &TopicName,
-    from: i64,
-    rack: &str,
-) -> Option<m::fetch_response::PartitionData> {
-    use m::fetch_request::{FetchPartition, FetchTopic};
-    let part = FetchPartition::default().with_fetch_offset(from).with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default().with_topic(topic.clone()).with_partitions(vec![part]);
-    let request = m::FetchRequest::default()
-        .with_max_wait_ms(wait_ms)
-        .with_min_bytes(1)
-        .with_rack_id(StrBytes::from_string(rack.to_owned()))
-        .with_topics(vec![topic]);
+fn fetch_within(wait_ms: i32, client: &mut Client, topic: &TopicName, from: i64, rack: &str) -> Option<PartitionData> {
+    let request = crate::fetching::request(topic, &[(0, from)]).with_max_wait_ms(wait_ms).with_rack_id(text(rack));
     Some(client.ask(&request, 12)?.responses.remove(0).partitions.remove(0))
 }
 
@@ -369,12 +125,8 @@ fn served_beside(cluster: &Cluster, leader: usize) {
     });
     // A follower that is out of step for a moment sends its consumers back to the leader.
     let mut in_step = |wait_ms, from| {
-        let mut part = None;
-        until("the follower is in step", || {
-            part = fetch_within(wait_ms, &mut at_follower, &topic, from, &rack);
-            part.as_ref().unwrap().error_code != NOT_LEADER
-        });
-        part.unwrap()
+        let mut fetch = || fetch_within(wait_ms, &mut at_follower, &topic, from, &rack).unwrap();
+        found("the follower is in step", || Some(fetch()).filter(|part| part.error_code != NOT_LEADER))
     };
     // Whatever the leader acknowledged arrives within one long poll, if not at once.
     let part = in_step(20_000, 0);
@@ -428,11 +180,7 @@ fn during_failover_offset_requests_get_correct_offsets_or_retriable_errors() {
 }
 
 pub fn commit(cluster: &Cluster, group: &GroupId, topic: &TopicName, offset: i64) {
-    use m::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-    let part = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let topics = vec![OffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part])];
-    let request = m::OffsetCommitRequest::default().with_group_id(group.clone()).with_topics(topics);
-    let request = request.with_generation_id_or_member_epoch(-1);
+    let request = crate::members::commit_of(group, topic, offset);
     until("an offset is committed", || {
         (1..=3).any(|node| {
             let answer = cluster.connect(node).and_then(|mut client| client.ask(&request, 8));
@@ -494,8 +242,7 @@ fn leads(cluster: &Cluster, node: usize) -> bool {
     client.write(greeting);
     let (id, _) = client.receive_raw().expect("an answer");
     assert_eq!(id, 9);
-    let init = m::InitProducerIdRequest::default().with_transaction_timeout_ms(1_000);
-    let init = init.with_transactional_id(Some(m::TransactionalId(fresh("any"))));
+    let init = init_of(&m::TransactionalId(fresh("any")), 1_000);
     // A node that begins to lead meanwhile may not say, for it may have been done: it closes the connection.
     client.ask(&init, 4).is_some_and(|answer| answer.error_code == 0)
 }
@@ -568,18 +315,14 @@ fn a_sequence_gap_caused_by_a_not_leader_error_is_retriable() {
 /// to a gap that the client made, on the same connection and on another.
 fn refused_and_sent_again(cluster: &Cluster, topic: &TopicName) -> [i16; 6] {
     if cluster.leader() == Some(1) {
-        cluster.signal(1, "-STOP");
+        cluster.node(1).signal(Signal::STOP);
         until("another node leads", || [2, 3].iter().any(|node| leads(cluster, *node)));
-        cluster.signal(1, "-CONT");
+        cluster.node(1).signal(Signal::CONT);
     }
     let mut first = cluster.connect(1).unwrap();
-    let mut writer = None;
-    until("a producer id is given", || {
-        writer = new_writer(&mut first);
-        writer.is_some()
-    });
+    let writer = found("a producer id is given", || first.new_writer());
     let code = |client: &mut Client, sequence: i32| {
-        let answer = produce_as(client, topic, writer.unwrap(), sequence, &format!("number {sequence}"), 9).unwrap();
+        let answer = client.ask(&write_of(topic, writer, sequence, &format!("number {sequence}")), 9).unwrap();
         answer.responses[0].partition_responses[0].error_code
     };
     until("number 0 is stored", || {

@@ -8,8 +8,10 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh, until};
+use super::client::{Client, fresh};
+use super::harness::{Broker, until};
 use super::members::{self, group, subscription};
+use super::requests::new_topic;
 
 /// A member, and what it was told.
 struct Member {
@@ -74,19 +76,21 @@ impl Member {
         self.take(&answer);
     }
 
+    fn await_partitions(&mut self, client: &mut Client, partitions: &[i32]) {
+        until(&format!("the member reads {partitions:?}"), || {
+            self.go_on(client);
+            self.reads == partitions
+        });
+    }
+
     fn code(&self, client: &mut Client, epoch: i32) -> i16 {
         client.ask(&self.beat().with_member_epoch(epoch), 1).expect("an answer").error_code
     }
 
     fn commit(&self, client: &mut Client, topic: &m::TopicName, partition: i32, epoch: i32) -> i16 {
-        use m::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-        let part = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(5);
-        let topic = OffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-        let request = m::OffsetCommitRequest::default()
-            .with_group_id(self.group.clone())
-            .with_member_id(self.id.clone())
-            .with_generation_id_or_member_epoch(epoch)
-            .with_topics(vec![topic]);
+        let mut request = members::commit_of(&self.group, topic, 5).with_member_id(self.id.clone());
+        request.generation_id_or_member_epoch = epoch;
+        request.topics[0].partitions[0].partition_index = partition;
         client.ask(&request, 9).expect("an answer").topics[0].partitions[0].error_code
     }
 
@@ -117,10 +121,7 @@ fn a_partition_is_revoked_from_one_member_before_another_gets_it() {
     let (topic, group, mut client) = (broker.topic(4), group(), broker.connect());
     let named = (&topic, broker.topic_id(&topic));
     let mut one = Member::join(&mut client, &group, named);
-    until("the first member reads everything", || {
-        one.go_on(&mut client);
-        one.reads == [0, 1, 2, 3]
-    });
+    one.await_partitions(&mut client, &[0, 1, 2, 3]);
     assert_eq!(one.commit(&mut client, &topic, 3, one.epoch), 0);
     let mut two = Member::join(&mut client, &group, named);
     assert_eq!(two.reads, [0_i32; 0], "nothing is free");
@@ -146,10 +147,7 @@ fn a_partition_is_revoked_from_one_member_before_another_gets_it() {
 
     // A leaving member releases all its partitions at once.
     assert_eq!(one.code(&mut client, -1), 0);
-    until("the other reads everything", || {
-        two.go_on(&mut client);
-        two.reads == [0, 1, 2, 3]
-    });
+    two.await_partitions(&mut client, &[0, 1, 2, 3]);
     assert_eq!(two.committed(&mut client, &topic, 3, two.epoch), (0, 5));
 }
 
@@ -164,10 +162,7 @@ fn a_wrong_member_epoch_or_unknown_member_is_refused() {
     assert_eq!(stranger.code(&mut client, 3), no_group);
     assert_eq!(stranger.commit(&mut client, &topic, 0, 3), no_group);
     let mut member = Member::join(&mut client, &group, named);
-    until("it reads", || {
-        member.go_on(&mut client);
-        member.reads == [0]
-    });
+    member.await_partitions(&mut client, &[0]);
     let epoch = member.epoch;
     assert_eq!(stranger.code(&mut client, 3), 25);
     assert_eq!(member.code(&mut client, epoch + 1), 110);
@@ -190,10 +185,7 @@ fn a_returning_static_member_gets_its_previous_assignment() {
     let instance = Some(fresh("instance"));
     let mut one = Member { instance: instance.clone(), ..Member::new(&group, topic_id) };
     one.take(&client.ask(&one.joining(&topic), 1).expect("an answer"));
-    until("it reads", || {
-        one.go_on(&mut client);
-        one.reads == [0, 1]
-    });
+    one.await_partitions(&mut client, &[0, 1]);
     let mut two = Member { instance, ..Member::new(&group, topic_id) };
     let joins = |client: &mut Client, member: &Member| client.ask(&member.joining(&topic), 1).expect("an answer");
     assert_eq!(joins(&mut client, &two).error_code, 111, "its instance id is in use");
@@ -257,14 +249,7 @@ fn follows_the_topics_a_and_b(pattern_of: fn(&str) -> String) {
     let broker = Broker::start();
     let (group, mut client) = (group(), broker.connect());
     let prefix = fresh("pattern");
-    let make = |name: &str| {
-        let topic = m::create_topics_request::CreatableTopic::default()
-            .with_name(m::TopicName(StrBytes::from_string(format!("{}{name}", prefix.as_str()))))
-            .with_num_partitions(1)
-            .with_replication_factor(1);
-        let request = m::CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
-        assert_eq!(broker.connect().ask(&request, 7).expect("an answer").topics[0].error_code, 0);
-    };
+    let make = |end: &str| assert_eq!(broker.connect().create_topic(new_topic(&format!("{prefix}{end}"), 1)), 0);
     make("-a");
     make("-a-not");
     let mut member = Member::new(&group, uuid::Uuid::nil());
@@ -300,10 +285,7 @@ fn classic_and_consumer_groups_are_each_described_only_by_their_own_api() {
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let (newer, classic) = (group(), group());
     let mut member = Member::join(&mut client, &newer, (&topic, broker.topic_id(&topic)));
-    until("it reads", || {
-        member.go_on(&mut client);
-        member.reads == [0]
-    });
+    member.await_partitions(&mut client, &[0]);
     let metadata = subscription(&[&topic]);
     members::first_member(&mut client, &classic, "consumer", &metadata, None);
     let answer = client.ask(&m::ListGroupsRequest::default(), 5).expect("an answer");
@@ -341,24 +323,12 @@ fn a_group_accepts_classic_and_consumer_protocol_members_together() {
     let metadata = subscription(&[&topic]);
     let classic = members::first_member(&mut client, &group, "consumer", &metadata, None);
     let sync = |client: &mut Client, generation: i32, assignment: &[u8]| {
-        let part = m::sync_group_request::SyncGroupRequestAssignment::default()
-            .with_member_id(classic.clone())
-            .with_assignment(bytes::Bytes::copy_from_slice(assignment));
-        let request = m::SyncGroupRequest::default()
-            .with_group_id(group.clone())
-            .with_generation_id(generation)
-            .with_member_id(classic.clone())
-            .with_protocol_type(Some(StrBytes::from_static_str("consumer")))
-            .with_protocol_name(Some(StrBytes::from_static_str("range")))
-            .with_assignments(vec![part]);
+        let request = members::sync_of(&group, generation, &classic, assignment);
         let answer = client.ask(&request, 5).expect("an answer");
         assert_eq!(answer.error_code, 0);
         answer.assignment
     };
-    // Version, one topic, both partitions, no user data.
-    let mut all = vec![0, 0, 0, 0, 0, 1, 0, topic.len() as u8];
-    all.extend(topic.as_bytes());
-    all.extend([0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 1, 255, 255, 255, 255]);
+    let all = members::assignment_of(&topic, &[0, 1]);
     sync(&mut client, 1, &all);
 
     let mut newer = Member::join(&mut client, &group, named);

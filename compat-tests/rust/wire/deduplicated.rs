@@ -1,51 +1,25 @@
 //! Deduplicated topics: a record is dropped if its id header was seen before, in batches of every codec.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::messages as m;
-use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{
-    Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
-};
+use kafka_protocol::records::{Compression, RecordBatchDecoder};
 
-use super::client::{Broker, Client, NOBODY, Writer, now_ms, until};
+use super::client::{CODECS, Client, NOBODY, Writer, batches_of, encode, record};
 use super::fetching::fetch_bytes;
-use super::producing::produce;
-
-const CODECS: [Compression; 5] =
-    [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
+use super::harness::{Broker, found};
 
 /// A batch whose records have these ids, `-` for none, and their place in the batch as value.
 fn with_ids(writer: Writer, sequence: i32, ids: &[&str], compression: Compression) -> Bytes {
-    let records: Vec<Record> = ids
-        .iter()
-        .enumerate()
-        .map(|(at, id)| Record {
-            transactional: writer.transactional,
-            control: false,
-            partition_leader_epoch: -1,
-            producer_id: writer.id,
-            producer_epoch: writer.epoch,
-            timestamp_type: TimestampType::Creation,
-            offset: at as i64,
-            sequence: sequence + at as i32,
-            timestamp: now_ms(),
-            key: Some(Bytes::from_static(b"k")),
-            value: Some(Bytes::from(format!("{id} {}", "payload ".repeat(20)))),
-            headers: match *id {
-                "-" => Default::default(),
-                id => [
-                    (StrBytes::from_static_str("digest"), Some(Bytes::from_static(b"x"))),
-                    (StrBytes::from_static_str("dispatch_id"), Some(Bytes::from(id.to_owned()))),
-                ]
-                .into_iter()
-                .collect(),
-            },
-            delete_horizon: false,
-        })
-        .collect();
-    let mut out = BytesMut::new();
-    RecordBatchEncoder::encode(&mut out, &records, &RecordEncodeOptions { version: 2, compression }).unwrap();
-    out.freeze()
+    let records = (0..).zip(ids).map(|(at, id)| {
+        let mut record = record(writer, sequence, at, Some(&format!("{id} {}", "payload ".repeat(20))));
+        record.key = Some("k".into());
+        if *id != "-" {
+            record.headers.insert("digest".into(), Some("x".into()));
+            record.headers.insert("dispatch_id".into(), Some(id.to_string().into()));
+        }
+        record
+    });
+    encode(records, compression)
 }
 
 fn topic(broker: &Broker) -> m::TopicName {
@@ -54,7 +28,7 @@ fn topic(broker: &Broker) -> m::TopicName {
 
 /// (error, base offset) of one batch.
 fn send(client: &mut Client, topic: &m::TopicName, batch: &Bytes) -> (i16, i64) {
-    let part = produce(client, topic, vec![(0, batch.clone())], 9).remove(0);
+    let part = client.produce(topic, batch.clone());
     (part.error_code, part.base_offset)
 }
 
@@ -63,20 +37,13 @@ pub fn stored(client: &mut Client, topic: &m::TopicName) -> Vec<(i64, String)> {
     let (mut all, mut from) = (Vec::new(), 0);
     loop {
         let mut fetched = fetch_bytes(client, topic, 0, from);
-        let mut batches = fetched.clone();
-        if batches.is_empty() {
-            return all;
-        }
-        while let Some(header) = batches.get(..61) {
-            let number = |at: usize| i32::from_be_bytes(header[at..at + 4].try_into().unwrap());
-            from = i64::from_be_bytes(header[..8].try_into().unwrap()) + i64::from(number(23)) + 1;
-            batches = batches.slice(12 + number(8) as usize..);
-        }
+        let Some((next, _)) = batches_of(fetched.clone()).pop() else { return all };
         let sets = RecordBatchDecoder::decode_all(&mut fetched).expect("whole batches");
         for record in sets.into_iter().flat_map(|set| set.records) {
             let value = String::from_utf8(record.value.unwrap_or_default().to_vec()).expect("text");
             all.push((record.offset, value.split(' ').next().unwrap_or_default().to_owned()));
         }
+        from = next;
     }
 }
 
@@ -86,10 +53,7 @@ fn expected(of: &[(i64, &str)]) -> Vec<(i64, String)> {
 
 #[test]
 fn a_deduplicated_topic_drops_repeated_ids_and_stores_new_ones_in_every_codec() {
-    let mut broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(mut broker) = Broker::unless_kafka(&[]) else { return };
     let mut topics = Vec::new();
     for codec in CODECS {
         let (topic, mut client) = (topic(&broker), broker.connect());
@@ -127,17 +91,9 @@ fn a_deduplicated_topic_drops_repeated_ids_and_stores_new_ones_in_every_codec() 
 
 #[test]
 fn an_idempotent_producers_sequence_continues_after_dropped_duplicates() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let (topic, mut client) = (topic(&broker), broker.connect());
-    let mut writer = || {
-        let init = m::InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1_000);
-        let id = client.ask(&init, 4).expect("an answer");
-        Writer { id: id.producer_id.0, epoch: 0, transactional: false }
-    };
-    let (one, restarted) = (writer(), writer());
+    let [one, restarted] = [(); 2].map(|()| client.new_writer().unwrap());
     let mut send = |batch: &Bytes| send(&mut client, &topic, batch);
     assert_eq!(send(&with_ids(one, 0, &["a", "b", "c"], Compression::Lz4)), (0, 0));
     let replay = with_ids(restarted, 0, &["a", "b", "c"], Compression::Lz4);
@@ -153,10 +109,7 @@ fn an_idempotent_producers_sequence_continues_after_dropped_duplicates() {
 
 #[test]
 fn duplicate_ids_pipelined_on_several_connections_are_stored_once() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let topic = topic(&broker);
     let batches: Vec<Bytes> = (0..40)
         .map(|at| {
@@ -185,29 +138,20 @@ fn duplicate_ids_pipelined_on_several_connections_are_stored_once() {
 
 #[test]
 fn a_repeated_id_is_stored_again_after_the_topics_dedupe_window() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let short = [("katomic.dedupe.header", "dispatch_id"), ("katomic.dedupe.window.ms", "1")];
     let (topic, mut client) = (broker.topic_with(1, &short), broker.connect());
-    let mut next = 0;
-    until("the window has passed and the id is stored again", || {
+    let next = found("the window has passed and the id is stored again", || {
         let (error, offset) = send(&mut client, &topic, &with_ids(NOBODY, -1, &["a"], Compression::None));
         assert_eq!(error, 0);
-        let again = offset > 0;
-        next = next.max(offset);
-        again
+        (offset > 0).then_some(offset)
     });
     assert_eq!(next, 1);
 }
 
 #[test]
 fn a_deduplicated_topic_refuses_malformed_batches_and_those_with_too_many_records() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let (topic, mut client) = (topic(&broker), broker.connect());
     let good = with_ids(NOBODY, -1, &["a", "b"], Compression::None);
     // The first record says that it is longer than the batch.

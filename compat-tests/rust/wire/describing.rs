@@ -4,7 +4,8 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh};
+use super::client::{Client, fresh};
+use super::harness::Broker;
 
 type Page = (Vec<(m::TopicName, i16, Vec<i32>)>, Option<(m::TopicName, i32)>);
 

@@ -13,8 +13,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use super::client::{Broker, asked, port, until};
-use super::cluster::{Cluster, produce_somewhere};
+use super::cluster::produce_somewhere;
+use super::harness::http::{has_status, json_page};
+use super::harness::{BUILT_BINARY, Cluster, Node, Signal, is_foreign, katomic, port, until};
 
 /// The sections of `operations.md` whose commands need a stopped member of a cluster, and have a test of their own.
 const PROCEDURES: [&str; 2] = ["Open a copy", "Recover from a lost majority"];
@@ -143,7 +144,7 @@ impl Terminal {
         let said = self.dir.path().join("said");
         let _ = std::fs::remove_file(&said);
         let said = std::fs::File::create(said).expect("there is room");
-        let programs = Path::new(env!("CARGO_BIN_EXE_katomic")).parent().expect("it is in a directory").display();
+        let programs = Path::new(BUILT_BINARY).parent().expect("it is in a directory").display();
         let path = format!("{programs}:{}", std::env::var("PATH").expect("there is one"));
         Command::new("sh")
             .args(["-c", &command])
@@ -171,10 +172,20 @@ impl Terminal {
     }
 }
 
+/// Repeats a command until it succeeds, because a node may still be starting or electing a leader.
+fn retry(terminal: &Terminal, command: &str) {
+    until(&format!("`{command}` works"), || {
+        let works = terminal.works(command);
+        if !works {
+            eprintln!("`{command}` fails: {}", terminal.said());
+        }
+        works
+    });
+}
+
 /// Ends a shell and all that it has started.
 fn end(mut shell: Child) {
-    let group = format!("-{}", shell.id());
-    let _ = Command::new("sh").args(["-c", "kill -KILL \"$0\"", &group]).stderr(Stdio::null()).status();
+    let _ = rustix::process::kill_process_group(rustix::process::Pid::from_child(&shell), Signal::KILL);
     let _ = shell.wait();
 }
 
@@ -209,21 +220,13 @@ fn needs_a_missing_program(command: &str) -> bool {
     command.split(' ').any(|word| OPTIONAL_PROGRAMS.contains(&word) && is_missing(word))
 }
 
-/// Returns whether `/v1/status/{page}` of a node answers 200.
-fn has_status(admin: &str, page: &str) -> bool {
-    asked(admin, "GET", &format!("/v1/status/{page}")).is_some_and(|(code, _)| code == 200)
-}
-
 #[test]
 fn the_shell_commands_in_the_manual_succeed_against_a_running_node() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
     let settings = tempfile::NamedTempFile::new().expect("there is room");
     let (http, registry) = (port(), port());
     std::fs::write(&settings, format!("pandaproxy_addr = {http:?}\nschema_registry_addr = {registry:?}"))
         .expect("there is room");
-    let mut broker = Broker::start_with_file(settings.path());
+    let Some(mut broker) = Node::serve().config(settings.path()).start_own() else { return };
     let mut terminal = Terminal::new(broker.addr(), broker.admin().expect("ours"));
     (terminal.http, terminal.registry) = (http, registry);
     // The README's Python example has created these.
@@ -280,7 +283,7 @@ fn ports_with_a_digit_behind() -> String {
 
 #[test]
 fn three_nodes_start_and_one_is_replaced_as_the_manual_says() {
-    if std::env::var("BOOTSTRAP").is_ok() {
+    if is_foreign() {
         return;
     }
     let [kafka, admin, rpc] = std::array::from_fn(|_| ports_with_a_digit_behind());
@@ -307,14 +310,7 @@ fn three_nodes_start_and_one_is_replaced_as_the_manual_says() {
                 until(&format!("node {n} of `{command}` is {page}"), || has_status(&format!("{admin}{n}"), page));
             }
         } else {
-            // The command is refused during an election or while a node is behind, so it is retried.
-            until(&format!("`{command}` of {} works", line.page.display()), || {
-                let works = terminal.works(&command);
-                if !works {
-                    eprintln!("`{command}` fails: {}", terminal.said());
-                }
-                works
-            });
+            retry(&terminal, &command);
         }
     }
     assert!(terminal.works("katomic cluster status"), "{}", terminal.said());
@@ -351,12 +347,8 @@ fn programs_and_flags_named_in_the_manual_exist() {
             let names = words[1..]
                 .iter()
                 .take_while(|word| word.chars().all(|c| c.is_ascii_lowercase() || c == '-') && !word.starts_with('-'));
-            let output = Command::new(env!("CARGO_BIN_EXE_katomic"))
-                .args(names.take(2))
-                .arg("--help")
-                .output()
-                .expect("it runs");
-            String::from_utf8(if output.status.success() { output.stdout } else { Vec::new() }).expect("text")
+            let output = katomic("").args(names.take(2)).arg("--help").run();
+            if output.is_ok { output.out } else { String::new() }
         } else {
             continue;
         };
@@ -388,7 +380,7 @@ fn follow_procedure(section: &str, from: &Path, name: &str) -> Terminal {
             let status = if is_first { "ready" } else { "live" };
             until(&format!("`{command}` has started"), || has_status(&admin, status));
         } else if command.starts_with("katomic cluster") {
-            until(&format!("`{command}` works"), || terminal.works(&command));
+            retry(&terminal, &command);
         } else if ["katomic unsafe-recover", "katomic fork"].iter().any(|it| command.starts_with(it))
             && !command.contains("--execute")
         {
@@ -411,12 +403,9 @@ fn the_manuals_procedures_fork_a_copy_and_recover_from_a_lost_majority() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let topic = cluster.topic_by(1);
     produce_somewhere(&cluster, &topic, "acknowledged");
-    let status = |admin: &str| {
-        let (_, status) = asked(admin, "GET", "/v1/cluster/status").expect("it runs");
-        serde_json::from_str::<serde_json::Value>(&status).expect("JSON")
-    };
-    until("node 1 has everything", || status(&cluster.admin[0])["members"][0]["lag"] == 0);
-    let old_id = status(&cluster.admin[0])["cluster_id"].clone();
+    let status = |admin: &str| json_page(admin, "/v1/cluster/status").expect("JSON");
+    until("node 1 has everything", || status(&cluster.node(1).admin)["members"][0]["lag"] == 0);
+    let old_id = status(&cluster.node(1).admin)["cluster_id"].clone();
     cluster.kill(1);
     let has_the_record = |terminal: &Terminal| {
         let consume = format!("katomic topic consume {}", topic.as_str());
@@ -424,15 +413,15 @@ fn the_manuals_procedures_fork_a_copy_and_recover_from_a_lost_majority() {
         assert_ne!(status(&terminal.admin)["cluster_id"], old_id);
     };
 
-    let fork = follow_procedure(PROCEDURES[0], &cluster.data_dir(1), "original");
+    let fork = follow_procedure(PROCEDURES[0], &cluster.node(1).data_dir, "original");
     has_the_record(&fork);
     produce_somewhere(&cluster, &topic, "the original cluster goes on");
-    assert_eq!(status(&cluster.admin[1])["members"][0]["rpc"], cluster.rpc[0].as_str());
+    assert_eq!(status(&cluster.node(2).admin)["members"][0]["rpc"], cluster.node(1).rpc.as_str());
     drop(fork);
 
     cluster.kill(2);
     cluster.kill(3);
-    let recovered = follow_procedure(PROCEDURES[1], &cluster.data_dir(1), "survivor");
+    let recovered = follow_procedure(PROCEDURES[1], &cluster.node(1).data_dir, "survivor");
     has_the_record(&recovered);
     until("the new node votes and has everything", || {
         let members = status(&recovered.admin)["members"].clone();

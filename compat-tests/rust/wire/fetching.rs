@@ -7,8 +7,10 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::client::{Broker, Client, NOBODY, batch, committed_of, records_of};
+use super::client::{Client, NOBODY, batch, records_of};
+use super::harness::Broker;
 use super::producing::produce;
+use super::send_order::Read;
 
 pub fn request(topic: &m::TopicName, parts: &[(i32, i64)]) -> m::FetchRequest {
     let parts = parts.iter().map(|(partition, offset)| {
@@ -33,7 +35,7 @@ fn only(response: m::FetchResponse) -> PartitionData {
 }
 
 pub fn fetch_bytes(client: &mut Client, topic: &m::TopicName, partition: i32, offset: i64) -> Bytes {
-    let part = only(client.ask(&request(topic, &[(partition, offset)]), 11).expect("an answer"));
+    let part = client.fetch(&request(topic, &[(partition, offset)]), 11);
     assert_eq!(part.error_code, 0);
     part.records.unwrap_or_default()
 }
@@ -43,16 +45,9 @@ pub fn read_all(client: &mut Client, topic: &m::TopicName, partition: i32) -> Ve
     let mut all: Vec<(i64, String)> = Vec::new();
     loop {
         let from = all.last().map_or(0, |(offset, _)| offset + 1);
-        let part =
-            only(client.ask(&request(topic, &[(partition, from)]).with_isolation_level(1), 11).expect("an answer"));
+        let part = client.fetch(&request(topic, &[(partition, from)]).with_isolation_level(1), 11);
         assert_eq!(part.error_code, 0);
-        let aborted: Vec<(i64, i64)> = part
-            .aborted_transactions
-            .unwrap_or_default()
-            .iter()
-            .map(|aborted| (aborted.producer_id.0, aborted.first_offset))
-            .collect();
-        let records = committed_of(part.records.unwrap_or_default(), &aborted);
+        let records = Read::of(&part).records;
         if records.is_empty() {
             return all;
         }
@@ -65,7 +60,7 @@ fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
-    produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a", "b", "c"]))], 9);
+    client.produce(&topic, batch(NOBODY, -1, &["a", "b", "c"]));
     let mut seen = Vec::new();
     for version in 4..=18 {
         for isolation in [0, 1] {
@@ -76,7 +71,7 @@ fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
             if version >= 15 {
                 request.replica_id = m::BrokerId(-1);
             }
-            let part = only(client.ask(&request, version).expect("an answer"));
+            let part = client.fetch(&request, version);
             assert_eq!((part.error_code, part.high_watermark), (0, 3), "v{version}");
             assert_eq!(part.last_stable_offset, 3, "v{version}");
             let aborted = part.aborted_transactions.map(|aborted| aborted.len());
@@ -92,18 +87,15 @@ fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
 fn fetch_distinguishes_offset_out_of_range_from_unknown_topic_or_partition() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9);
-    let mut code = |partition, offset| {
-        let part = only(client.ask(&request(&topic, &[(partition, offset)]), 11).expect("an answer"));
-        part.error_code
-    };
+    client.produce(&topic, batch(NOBODY, -1, &["a"]));
+    let mut code = |partition, offset| client.fetch(&request(&topic, &[(partition, offset)]), 11).error_code;
     assert_eq!(code(0, 1), 0, "the end of the log is in range");
     assert_eq!(code(0, 2), 1);
     assert_eq!(code(0, -5), 1);
     assert_eq!(code(4, 0), 3);
     let mut by_id = request(&topic, &[(0, 0)]);
     by_id.topics[0].topic_id = uuid::Uuid::from_bytes([8; 16]);
-    assert_eq!(only(broker.connect().ask(&by_id, 13).expect("an answer")).error_code, 100);
+    assert_eq!(broker.connect().fetch(&by_id, 13).error_code, 100);
 }
 
 #[test]
@@ -125,7 +117,7 @@ fn a_stale_or_future_leader_epoch_is_refused() {
     let mut ask = |epoch| {
         let mut request = request(&topic, &[(0, 0)]);
         request.topics[0].partitions[0].current_leader_epoch = epoch;
-        only(client.ask(&request, 11).expect("an answer")).error_code
+        client.fetch(&request, 11).error_code
     };
     assert_eq!(ask(i32::MAX), 75);
     let known = (0..100).find(|epoch| ask(*epoch) == 0).expect("the current epoch");
@@ -161,13 +153,13 @@ fn a_long_poll_fetch_returns_as_soon_as_records_arrive() {
     let topic = broker.topic(1);
     let (mut reader, mut writer) = (broker.connect(), broker.connect());
     let began = Instant::now();
-    let empty = only(reader.ask(&request(&topic, &[(0, 0)]).with_max_wait_ms(300), 11).expect("an answer"));
+    let empty = reader.fetch(&request(&topic, &[(0, 0)]).with_max_wait_ms(300), 11);
     assert!(empty.records.unwrap_or_default().is_empty());
     assert!(began.elapsed() >= Duration::from_millis(290), "{:?}", began.elapsed());
 
     let began = Instant::now();
     let sent = reader.send(&request(&topic, &[(0, 0)]).with_max_wait_ms(20_000), 11);
-    produce(&mut writer, &topic, vec![(0, batch(NOBODY, -1, &["wake"]))], 9);
+    writer.produce(&topic, batch(NOBODY, -1, &["wake"]));
     let (id, response) = reader.receive::<m::FetchRequest>(11).expect("an answer");
     assert_eq!(id, sent);
     assert_eq!(records_of(only(response).records.expect("records")).len(), 1);
@@ -180,15 +172,15 @@ fn a_quiet_partition_does_not_hold_up_a_consumer_with_a_backlog() {
     let topic = broker.topic(2);
     let (mut behind, mut level) = (broker.connect(), broker.connect());
     for value in ["first", "second"] {
-        produce(&mut level, &topic, vec![(0, batch(NOBODY, -1, &[value]))], 9);
+        level.produce(&topic, batch(NOBODY, -1, &[value]));
     }
     let waits_it_out = |client: &mut Client| {
         let began = Instant::now();
-        let quiet = only(client.ask(&request(&topic, &[(1, 0)]).with_max_wait_ms(2_000), 11).expect("an answer"));
+        let quiet = client.fetch(&request(&topic, &[(1, 0)]).with_max_wait_ms(2_000), 11);
         assert_eq!((quiet.error_code, quiet.records.unwrap_or_default().len()), (0, 0));
         began.elapsed() >= Duration::from_millis(1_990)
     };
-    let part = only(behind.ask(&request(&topic, &[(0, 0)]).with_max_bytes(1), 11).expect("an answer"));
+    let part = behind.fetch(&request(&topic, &[(0, 0)]).with_max_bytes(1), 11);
     assert_eq!(records_of(part.records.expect("records")).len(), 1);
     assert_eq!(waits_it_out(&mut behind), broker.is_kafka(), "KAFKA-10518");
     assert_eq!(records_of(fetch_bytes(&mut level, &topic, 0, 0)).len(), 2);
@@ -226,8 +218,8 @@ fn fetching_a_zstd_topic_before_v10_gets_unsupported_compression_type() {
     let mut client = broker.connect();
     for (codec, expected) in [("zstd", [76, 76, 0]), ("lz4", [0, 0, 0])] {
         let topic = broker.topic_with(1, &[("compression.type", codec)]);
-        assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);
-        let parts = [4, 9, 10].map(|version| only(client.ask(&request(&topic, &[(0, 0)]), version).unwrap()));
+        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
+        let parts = [4, 9, 10].map(|version| client.fetch(&request(&topic, &[(0, 0)]), version));
         assert_eq!(parts.each_ref().map(|part| part.error_code), expected, "{codec}");
         assert!(parts.into_iter().all(|part| part.records.unwrap_or_default().is_empty() == (part.error_code != 0)));
     }

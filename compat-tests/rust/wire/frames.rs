@@ -5,7 +5,8 @@ use std::os::fd::AsRawFd;
 
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 
-use super::client::{Broker, framed};
+use super::client::framed;
+use super::harness::Broker;
 
 /// The broker still answers, on the connection that was there before and on a new one.
 fn assert_unharmed(broker: &Broker, before: &mut super::client::Client) {
@@ -70,10 +71,8 @@ fn a_request_sent_byte_by_byte_is_answered() {
 
 #[test]
 fn a_large_request_length_prefix_allocates_memory_only_for_bytes_received() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return; // Kafka allocates what the length claims, and runs out of memory
-    }
+    // Kafka allocates what the length claims, and runs out of memory.
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let mut before = broker.connect();
     let mut liars = Vec::new();
     for _ in 0..64 {

@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 
-use super::client::{Broker, Client, NOBODY, asked, batch, port, records_of, until};
-use super::data_dir::katomic;
+use super::client::{Client, NOBODY, batch, records_of};
 use super::fetching;
+use super::harness::http::json_page;
+use super::harness::{Broker, Machine, Node, katomic, until};
 use super::members::{commit, group};
 use super::offsets::list;
-use super::producing::{produce, request};
+use super::producing::request;
+use super::requests::{EARLIEST, LATEST};
 use super::retention::delete;
 use super::transactions::{Producer, transactional_id};
 
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 /// KAFKA_STORAGE_ERROR: clients send again.
 const STORAGE_ERROR: i16 = 56;
 /// COORDINATOR_NOT_AVAILABLE: likewise, for transactions and groups.
@@ -78,8 +78,7 @@ fn assert_kept(client: &mut Client, topic: &TopicName, acknowledged: &BTreeMap<i
     let (mut at, end) = (list(client, topic, 0, EARLIEST, 5).2, list(client, topic, 0, LATEST, 5).2);
     assert!(acknowledged.keys().next_back().is_none_or(|last| *last < end));
     while at < end {
-        let response = client.ask(&fetching::request(topic, &[(0, at)]), 11).expect("an answer");
-        let part = response.responses[0].partitions[0].clone();
+        let part = client.fetch(&fetching::request(topic, &[(0, at)]), 11);
         assert_eq!(part.error_code, 0, "reads go on");
         let records: BTreeMap<i64, String> = records_of(part.records.unwrap_or_default()).into_iter().collect();
         let next = records.keys().next_back().expect("there is more") + 1;
@@ -91,7 +90,7 @@ fn assert_kept(client: &mut Client, topic: &TopicName, acknowledged: &BTreeMap<i
 }
 
 fn is_taken(client: &mut Client, topic: &TopicName) -> bool {
-    match produce(client, topic, vec![(0, batch(NOBODY, -1, &["more"]))], 9)[0].error_code {
+    match client.produce(topic, batch(NOBODY, -1, &["more"])).error_code {
         0 => true,
         STORAGE_ERROR => false,
         other => panic!("{other}"),
@@ -108,7 +107,8 @@ fn make_room(client: &mut Client, topic: &TopicName) {
 #[ignore = "needs a small file system: scripts/full_disk.sh makes one"]
 fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     let disk = std::env::var("SMALL_DISK").expect("scripts/full_disk.sh names it");
-    let mut broker = Broker::start_in(Path::new(&disk), &SETTINGS);
+    let machine = Machine::owning(tempfile::tempdir_in(&disk).unwrap());
+    let mut broker = Broker::start_on(machine, Node::serve().settings(&SETTINGS));
     let topic = broker.topic_with(1, &[("segment.bytes", SEGMENT_BYTES), ("retention.ms", "-1")]);
     let mut client = broker.connect();
 
@@ -116,7 +116,7 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     eprintln!("full with {} records of {VALUE_BYTES} bytes", acknowledged.len());
     // A small record may still fit into what was too little for one of these.
     let one_more = batch(NOBODY, -1, &[&"x".repeat(VALUE_BYTES + 100)]);
-    assert_eq!(produce(&mut client, &topic, vec![(0, one_more)], 9)[0].error_code, STORAGE_ERROR);
+    assert_eq!(client.produce(&topic, one_more).error_code, STORAGE_ERROR);
     assert_eq!(client.ask(&MetadataRequest::default().with_topics(None), 9).expect("an answer").topics.len(), 1);
     assert_kept(&mut client, &topic, &acknowledged);
     make_room(&mut client, &topic);
@@ -125,10 +125,7 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     acknowledged.extend(fill(&broker, &topic, 2));
     broker.start_again();
     until("it serves again on a full disk", || {
-        std::net::TcpStream::connect(broker.addr()).is_ok_and(|stream| {
-            let mut client = Client::over(stream);
-            list(&mut client, &topic, 0, LATEST, 5).0 == 0
-        })
+        Client::connect(broker.addr()).is_some_and(|mut client| list(&mut client, &topic, 0, LATEST, 5).0 == 0)
     });
     let mut client = broker.connect();
     assert_kept(&mut client, &topic, &acknowledged);
@@ -154,16 +151,6 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     assert_kept(&mut client, &topic, &acknowledged);
 }
 
-/// A process that is killed with its test.
-struct Running(std::process::Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 /// A minimum that no disk has free makes any disk a full one.
 #[test]
 fn a_full_disk_is_reported_with_figures_and_the_node_stays_ready() {
@@ -172,33 +159,27 @@ fn a_full_disk_is_reported_with_figures_and_the_node_stays_ready() {
     let Some(dir) = broker.data_dir() else { return };
     let topic = broker.topic(1);
     broker.kill();
-    let (kafka, admin, log) = (port(), port(), dir.with_file_name("full.log"));
-    let node = std::process::Command::new(env!("CARGO_BIN_EXE_katomic"))
-        .args(["serve", "--kafka-addr", &kafka, "--admin-addr", &admin, "--set"])
-        .args([&format!("katomic.disk.free.bytes.min={MINIMUM}"), "--data-dir", dir.to_str().unwrap()])
-        .stderr(std::fs::File::create(&log).unwrap())
-        .spawn();
-    let _node = Running(node.unwrap());
+    let minimum = format!("katomic.disk.free.bytes.min={MINIMUM}");
+    let node = Node::serve().data_dir(dir).without(&["--rpc-addr"]).settings(&[minimum]).spawn();
     let figures = format!("MiB are free, and {} MiB must stay free", MINIMUM >> 20);
     until("it is ready and says that its disk is full", || {
-        let (ok, said) = katomic(&["health", "--admin-addr", &admin]);
-        ok && said.contains(&figures)
+        let health = katomic("health").admin(&node.admin).run();
+        health.is_ok && health.text().contains(&figures)
     });
-    let (ok, said) = katomic(&["cluster", "status", "--admin-addr", &admin]);
-    assert!(!ok && said.contains(&figures) && said.contains("node 0 has a full disk"), "{said}");
+    let said = katomic("cluster status").admin(&node.admin).run().failed().text();
+    assert!(said.contains(&figures) && said.contains("node 0 has a full disk"), "{said}");
 
-    let (_, health) = asked(&admin, "GET", "/v1/cluster/health_overview").expect("it runs");
-    let health: serde_json::Value = serde_json::from_str(&health).unwrap();
+    let health = json_page(&node.admin, "/v1/cluster/health_overview").expect("it runs");
     assert!(health["is_healthy"] == false && health["unhealthy_reasons"][0] == "disk_full", "{health}");
     let disk = &health["nodes_with_full_disk"][0]["disk"];
     assert!(disk["min_free_bytes"] == MINIMUM && disk["free_bytes"].as_u64() <= disk["total_bytes"].as_u64(), "{disk}");
 
-    let mut client = Client::over(std::net::TcpStream::connect(&kafka).unwrap());
-    let refused = produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["more"]))], 9).remove(0);
+    let mut client = Client::connect(&node.kafka).unwrap();
+    let refused = client.produce(&topic, batch(NOBODY, -1, &["more"]));
     assert_eq!(refused.error_code, STORAGE_ERROR);
     assert!(refused.error_message.is_some_and(|message| message.contains("disk is full")));
     until("it is logged", || {
-        let log = std::fs::read_to_string(&log).unwrap();
+        let log = node.log();
         log.lines().any(|line| line.contains("the disk is full") && line.contains(&format!("min_free_bytes={MINIMUM}")))
     });
 }

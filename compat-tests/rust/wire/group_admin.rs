@@ -6,8 +6,8 @@ use kafka_protocol::messages::describe_groups_response::DescribedGroup;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh, until};
-use super::cluster::Cluster;
+use super::client::{Client, fresh};
+use super::harness::{Broker, Cluster, until};
 use super::members::{commit, first_member, group, join, leave, subscription, sync};
 
 /// The partitions of which a group has offsets.

@@ -3,12 +3,11 @@
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh};
+use super::client::{Client, fresh};
+use super::harness::Broker;
 use super::members::{first_member, group, leave, subscription, sync};
-
-fn text(string: &'static str) -> StrBytes {
-    StrBytes::from_static_str(string)
-}
+use super::requests::text;
+use super::transactions::{Producer, transactional_id};
 
 /// Codes of offsets committed without a member: (topic, partition, bytes of metadata).
 fn commit(client: &mut Client, group: &m::GroupId, parts: &[(&m::TopicName, i32, usize)], version: i16) -> Vec<i16> {
@@ -127,24 +126,12 @@ fn offset_metadata_is_never_null_in_any_version() {
 
 #[test]
 fn txn_offset_commit_validates_the_member_id_and_generation() {
-    use m::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
     let broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
-    let id = m::TransactionalId(fresh("id"));
-    let init = m::InitProducerIdRequest::default().with_transactional_id(Some(id.clone()));
-    let pair = client.ask(&init.with_transaction_timeout_ms(60_000), 4).expect("an answer");
-    assert_eq!(pair.error_code, 0);
+    let producer = Producer::over(broker.connect(), &transactional_id());
     let mut stage = |client: &mut Client, group: &m::GroupId, generation: i32, member: &StrBytes| {
-        let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(7);
-        let topic = TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-        let request = m::TxnOffsetCommitRequest::default()
-            .with_transactional_id(id.clone())
-            .with_producer_id(pair.producer_id)
-            .with_producer_epoch(pair.producer_epoch)
-            .with_group_id(group.clone())
-            .with_generation_id(generation)
-            .with_member_id(member.clone())
-            .with_topics(vec![topic]);
+        let request =
+            producer.offset_of(group, &topic, 7).with_generation_id(generation).with_member_id(member.clone());
         client.ask(&request, 5).expect("an answer").topics[0].partitions[0].error_code
     };
     let (nobody, stranger) = (StrBytes::default(), text("stranger"));

@@ -3,10 +3,11 @@
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh};
-use super::cluster::Cluster;
-use super::members::{commit_of, first_member, group, join, leave, subscription, sync};
-use super::transactions::transactional_id;
+use super::client::{Client, fresh};
+use super::harness::{Broker, Cluster};
+use super::members::{commit_of, first_member, group, heartbeat_of, join, leave, subscription, sync};
+use super::requests::init_of;
+use super::transactions::{transactional_id, txn_commit_of};
 
 const FENCED_INSTANCE_ID: i16 = 82;
 
@@ -61,23 +62,12 @@ impl Member {
     }
 
     fn commit_in_transaction(&self, client: &mut Client, topic: &m::TopicName) -> i16 {
-        use m::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
         let id = transactional_id();
-        let init = m::InitProducerIdRequest::default()
-            .with_transactional_id(Some(id.clone()))
-            .with_transaction_timeout_ms(60_000);
-        let producer = client.ask(&init, 4).expect("a response");
-        let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(6);
-        let topic = TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![offset]);
-        let request = m::TxnOffsetCommitRequest::default()
-            .with_transactional_id(id)
-            .with_producer_id(producer.producer_id)
-            .with_producer_epoch(producer.producer_epoch)
-            .with_group_id(self.group.clone())
+        let producer = client.ask(&init_of(&id, 60_000), 4).expect("a response");
+        let request = txn_commit_of(&id, (producer.producer_id.0, producer.producer_epoch), &self.group, topic, 6)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance.clone())
-            .with_generation_id(self.epoch)
-            .with_topics(vec![topic]);
+            .with_generation_id(self.epoch);
         client.ask(&request, 5).expect("a response").topics[0].partitions[0].error_code
     }
 
@@ -85,11 +75,7 @@ impl Member {
     fn assert_unaffected(&self, client: &mut Client, topic: &m::TopicName) {
         assert_eq!((self.commit(client, topic), self.commit_in_transaction(client, topic)), (0, 0));
         if self.is_classic {
-            let request = m::HeartbeatRequest::default()
-                .with_group_id(self.group.clone())
-                .with_member_id(self.id.clone())
-                .with_group_instance_id(self.instance.clone())
-                .with_generation_id(self.epoch);
+            let request = heartbeat_of(&self.group, self.epoch, &self.id).with_group_instance_id(self.instance.clone());
             assert_eq!(client.ask(&request, 4).expect("a response").error_code, 0);
         } else {
             let response = client.ask(&self.consumer_heartbeat(), 1).expect("a response");
@@ -145,10 +131,7 @@ const NO_DELAY: &[&str] = &["group.initial.rebalance.delay.ms=0"];
 
 #[test]
 fn groups_outlive_a_kill_and_a_planned_stop_of_one_node() {
-    let mut broker = Broker::start_with(NO_DELAY);
-    if broker.data_dir().is_none() {
-        return;
-    }
+    let Some(mut broker) = Broker::own(NO_DELAY) else { return };
     let topic = broker.topic(1);
     let groups = Groups::form(&mut broker.connect(), &topic);
     assert!(broker.restart());

@@ -4,14 +4,12 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, fresh, until};
-use super::members::{group, join, subscription};
+use super::client::{Client, fresh};
+use super::harness::{Broker, until};
+use super::members::{commit_of, group, heartbeat_of, join, subscription};
+use super::requests::text;
 
 const CONSUMER: &str = "consumer";
-
-fn text(string: &'static str) -> StrBytes {
-    StrBytes::from_static_str(string)
-}
 
 fn none() -> StrBytes {
     StrBytes::default()
@@ -24,11 +22,7 @@ fn heartbeat(
     member: &StrBytes,
     instance: Option<&StrBytes>,
 ) -> i16 {
-    let request = m::HeartbeatRequest::default()
-        .with_group_id(group.clone())
-        .with_generation_id(generation)
-        .with_member_id(member.clone())
-        .with_group_instance_id(instance.cloned());
+    let request = heartbeat_of(group, generation, member).with_group_instance_id(instance.cloned());
     client.ask(&request, 4).expect("an answer").error_code
 }
 
@@ -75,15 +69,10 @@ fn commit(
     member: &StrBytes,
     instance: Option<&StrBytes>,
 ) -> i16 {
-    use m::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-    let part = OffsetCommitRequestPartition::default().with_committed_offset(1);
-    let topic = OffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-    let request = m::OffsetCommitRequest::default()
-        .with_group_id(group.clone())
+    let request = commit_of(group, topic, 1)
         .with_generation_id_or_member_epoch(generation)
         .with_member_id(member.clone())
-        .with_group_instance_id(instance.cloned())
-        .with_topics(vec![topic]);
+        .with_group_instance_id(instance.cloned());
     client.ask(&request, 8).expect("an answer").topics[0].partitions[0].error_code
 }
 

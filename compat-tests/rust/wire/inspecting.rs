@@ -5,8 +5,8 @@ use kafka_protocol::messages::describe_producers_response::PartitionResponse;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, NOBODY, Writer, batch, batch_of, fresh, now_ms, until};
-use super::cluster::Cluster;
+use super::client::{Client, NOBODY, Writer, batch, batch_of, fresh, now_ms};
+use super::harness::{Broker, Cluster, until};
 use super::producing;
 use super::transactions::{Producer, transactional_id};
 
@@ -196,9 +196,7 @@ fn describe_producers_reports_the_last_sequence_and_timestamp() {
     let broker = Broker::start();
     let topic = broker.topic(2);
     let mut client = broker.connect();
-    let pair = m::InitProducerIdRequest::default().with_transactional_id(None).with_producer_id(m::ProducerId(-1));
-    let pair = client.ask(&pair.with_producer_epoch(-1), 4).expect("an answer");
-    let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: false };
+    let writer = client.new_writer().unwrap();
     let at = now_ms() - 1_000;
     let parts = vec![(0, batch_of(writer, 0, &["a", "b"], kafka_protocol::records::Compression::None, at))];
     assert_eq!(producing::produce(&mut client, &topic, parts, 11)[0].error_code, 0);

@@ -5,15 +5,12 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, NOBODY, batch, records_of, until};
+use super::client::{Client, NOBODY, batch, records_of};
 use super::fetching::request;
+use super::harness::{Broker, until};
 use super::members::{commit_of, first_member, group, subscription, sync};
-use super::producing::produce;
 use super::transactions::{Producer, transactional_id};
 
 /// How long the worker works in its last round before a test. Twice that is how long a fetch may be held.
@@ -54,7 +51,7 @@ impl Worker {
     }
 
     fn feed(&mut self) {
-        produce(&mut self.feeding, &self.topic, vec![(0, batch(NOBODY, -1, &["x"]))], 9);
+        self.feeding.produce(&self.topic, batch(NOBODY, -1, &["x"]));
     }
 
     fn ask(&mut self) {
@@ -72,16 +69,8 @@ impl Worker {
             let answer = self.committing.ask(&commit.with_generation_id_or_member_epoch(1), 8).expect("an answer");
             return assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         };
-        let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(self.position);
-        let topic = TxnOffsetCommitRequestTopic::default().with_name(self.topic.clone()).with_partitions(vec![part]);
-        let offsets = m::TxnOffsetCommitRequest::default()
-            .with_transactional_id(producer.id.clone())
-            .with_producer_id(m::ProducerId(producer.writer.id))
-            .with_producer_epoch(producer.writer.epoch)
-            .with_group_id(self.group.clone())
-            .with_generation_id(1)
-            .with_member_id(self.member.clone())
-            .with_topics(vec![topic]);
+        let offsets = producer.offset_of(&self.group, &self.topic, self.position);
+        let offsets = offsets.with_generation_id(1).with_member_id(self.member.clone());
         assert_eq!(producer.commit_offsets(&offsets, 5), 0);
         let end = producer.end(true, 5);
         assert_eq!(end.error_code, 0);

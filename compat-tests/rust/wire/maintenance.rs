@@ -1,25 +1,21 @@
 //! Maintenance mode and the replacement of a voter, requested through any node.
 
-use std::process::Command;
-
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::client::{asked, until};
-use super::cluster::Cluster;
+use super::harness::http::{asked, page_of};
+use super::harness::{Cluster, Katomic, found, katomic, until};
 
 fn broker(cluster: &Cluster, asked_node: usize, id: usize) -> Value {
-    let (code, body) = asked(&cluster.admin[asked_node - 1], "GET", &format!("/v1/brokers/{id}")).expect("it runs");
+    let (code, body) = page_of(&cluster.node(asked_node).admin, &format!("/v1/brokers/{id}")).expect("it runs");
     assert_eq!(code, 200, "{body}");
     serde_json::from_str(&body).expect("JSON")
 }
 
-/// `katomic cluster …` with the admin address of that node: whether it succeeds, and what it says.
-fn katomic(cluster: &Cluster, node: usize, args: &[&str]) -> (bool, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    let output = command.args(["cluster", "--admin-addr", &cluster.admin[node - 1]]).args(args).output().unwrap();
-    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).expect("text"))
+/// Returns `katomic cluster` with the admin address of that node.
+fn command(cluster: &Cluster, node: usize, args: &[&str]) -> Katomic {
+    katomic("cluster").admin(&cluster.node(node).admin).args(args)
 }
 
 #[test]
@@ -27,12 +23,7 @@ fn maintenance_mode_drains_a_leader_and_every_node_reports_it() {
     let Some(cluster) = Cluster::start(&[]) else { return };
     let leader = cluster.await_leader();
     let other = leader % 3 + 1;
-    let mut said = String::new();
-    until("it is in maintenance", || {
-        let answer = katomic(&cluster, other, &["maintenance", "enable", &leader.to_string()]);
-        said = answer.1;
-        answer.0
-    });
+    let said = command(&cluster, other, &["maintenance", "enable", &leader.to_string()]).until_ok();
     assert!(said.contains("another one leads"), "{said}");
     until("every node says so", || {
         let drained = json!({ "draining": true, "finished": true, "errors": false });
@@ -40,31 +31,29 @@ fn maintenance_mode_drains_a_leader_and_every_node_reports_it() {
     });
     let idle = json!({ "draining": false, "finished": false, "errors": false });
     assert_eq!(broker(&cluster, leader, other)["maintenance_status"], idle);
-    let own = |node: usize| asked(&cluster.admin[node - 1], "GET", "/v1/maintenance").expect("it runs").1;
+    let own = |node: usize| page_of(&cluster.node(node).admin, "/v1/maintenance").expect("it runs").1;
     assert!(own(leader).contains(r#""draining":true"#) && own(other).contains(r#""draining":false"#));
     until("another one serves", || cluster.leader().is_some_and(|now| now != leader));
-    let (_, table) = katomic(&cluster, other, &["status"]);
+    let table = command(&cluster, other, &["status"]).run().text();
     assert_eq!(table.matches("voter, in maintenance").count(), 1, "{table}");
 
     let ask = |node: usize, method: &str, id: usize| {
         let path = format!("/v1/brokers/{id}/maintenance");
-        let mut answer = (0, String::new());
         // An election may come at any time: such a refusal says that one shall ask again.
-        until("somebody decides", || {
-            answer = asked(&cluster.admin[node - 1], method, &path).expect("it runs");
-            ![409, 503, 504].contains(&answer.0)
-        });
-        answer
+        found("somebody decides", || {
+            let answer = asked(&cluster.node(node).admin, method, &path).expect("it runs");
+            (![409, 503, 504].contains(&answer.0)).then_some(answer)
+        })
     };
     let (code, body) = ask(leader, "PUT", other);
     assert!(code == 400 && body.contains(&format!("node {leader} is in maintenance")), "{code} {body}");
     assert_eq!(ask(other, "PUT", 9).0, 404);
-    assert_eq!(asked(&cluster.admin[0], "GET", "/v1/brokers/9").expect("it runs").0, 404);
+    assert_eq!(page_of(&cluster.node(1).admin, "/v1/brokers/9").expect("it runs").0, 404);
     assert_eq!(ask(leader, "DELETE", leader).0, 200);
     until("every node knows its end", || {
         (1..=3).all(|node| broker(&cluster, node, leader)["maintenance_status"] == idle)
     });
-    until("it may lead again", || katomic(&cluster, other, &["transfer", "--to", &leader.to_string()]).0);
+    command(&cluster, other, &["transfer", "--to", &leader.to_string()]).until_ok();
 }
 
 /// Its metadata would list only itself and no topic, and librdkafka would then forget the other brokers.
@@ -75,20 +64,15 @@ fn an_empty_node_serves_no_metadata_until_it_has_joined_its_cluster() {
     let other = cluster.await_leader();
     let node = other % 3 + 1;
     cluster.kill(node);
-    until("it is no member any more", || katomic(&cluster, other, &["remove", &node.to_string()]).0);
+    command(&cluster, other, &["remove", &node.to_string()]).until_ok();
     cluster.empty(node);
-    let ready = |cluster: &Cluster| asked(&cluster.admin[node - 1], "GET", "/v1/status/ready");
+    let ready = |cluster: &Cluster| page_of(&cluster.node(node).admin, "/v1/status/ready");
     until("it runs", || ready(&cluster).is_some_and(|(code, _)| code == 503));
     assert_eq!(cluster.metadata(node, Some(&topic)), None, "it has nothing to tell");
 
-    let add = ["add", "--node-id", &node.to_string(), &cluster.rpc[node - 1]];
-    until("it is a member again", || katomic(&cluster, other, &add).0);
-    let mut first = None;
-    until("it answers", || {
-        first = cluster.metadata(node, Some(&topic));
-        first.is_some()
-    });
-    let first = first.expect("it answers");
+    let add = ["add", "--node-id", &node.to_string(), &cluster.node(node).rpc];
+    command(&cluster, other, &add).until_ok();
+    let first = found("it answers", || cluster.metadata(node, Some(&topic)));
     assert_eq!((first.brokers.len(), first.topics[0].error_code), (3, 0), "{first:?}");
     until("it is ready", || ready(&cluster).is_some_and(|(code, _)| code == 200));
 }
@@ -117,7 +101,7 @@ fn remove_raft_voter_and_add_raft_voter_replace_a_voter() {
     until("clients are told of two", || voters(&cluster) == Some(2));
     cluster.empty(node);
 
-    let (host, port) = cluster.rpc[node - 1].rsplit_once(':').expect("an address");
+    let (host, port) = cluster.node(node).rpc.rsplit_once(':').expect("an address");
     let listener = m::add_raft_voter_request::Listener::default()
         .with_name(StrBytes::from_static_str("CONTROLLER"))
         .with_host(StrBytes::from(host.to_owned()))

@@ -60,17 +60,38 @@ pub fn first_member(
     answer.member_id
 }
 
-pub fn sync(client: &mut Client, group: &m::GroupId, protocol_type: &'static str, member: &StrBytes) {
-    let assignment = m::sync_group_request::SyncGroupRequestAssignment::default()
-        .with_member_id(member.clone())
-        .with_assignment(Bytes::from_static(b"all of it"));
-    let request = m::SyncGroupRequest::default()
+/// Returns a consumer's assignment of partitions of one topic, in version 0.
+pub fn assignment_of(topic: &m::TopicName, partitions: &[i32]) -> Bytes {
+    let mut out = BytesMut::new();
+    out.put_i16(0);
+    out.put_i32(1);
+    out.put_i16(topic.len() as i16);
+    out.put_slice(topic.as_bytes());
+    out.put_i32(partitions.len() as i32);
+    partitions.iter().for_each(|partition| out.put_i32(*partition));
+    out.put_i32(-1);
+    out.freeze()
+}
+
+/// Returns the SyncGroup of a consumer that assigns only to itself.
+pub fn sync_of(group: &m::GroupId, generation: i32, member: &StrBytes, assignment: &[u8]) -> m::SyncGroupRequest {
+    let own = m::sync_group_request::SyncGroupRequestAssignment::default().with_member_id(member.clone());
+    m::SyncGroupRequest::default()
         .with_group_id(group.clone())
-        .with_generation_id(1)
+        .with_generation_id(generation)
         .with_member_id(member.clone())
-        .with_protocol_type(Some(StrBytes::from_static_str(protocol_type)))
-        .with_protocol_name(Some(StrBytes::from_static_str("range")))
-        .with_assignments(vec![assignment]);
+        .with_protocol_type(Some("consumer".into()))
+        .with_protocol_name(Some("range".into()))
+        .with_assignments(vec![own.with_assignment(Bytes::copy_from_slice(assignment))])
+}
+
+pub fn heartbeat_of(group: &m::GroupId, generation: i32, member: &StrBytes) -> m::HeartbeatRequest {
+    let request = m::HeartbeatRequest::default().with_group_id(group.clone());
+    request.with_generation_id(generation).with_member_id(member.clone())
+}
+
+pub fn sync(client: &mut Client, group: &m::GroupId, protocol_type: &'static str, member: &StrBytes) {
+    let request = sync_of(group, 1, member, b"all of it").with_protocol_type(Some(protocol_type.into()));
     assert_eq!(client.ask(&request, 5).expect("an answer").error_code, 0);
 }
 
@@ -103,10 +124,7 @@ pub fn committed(client: &mut Client, group: &m::GroupId, topic: &m::TopicName) 
 
 /// Commits an offset of a partition without being a member.
 pub fn commit(client: &mut Client, group: &m::GroupId, topic: &m::TopicName, partition: i32) -> i16 {
-    use m::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-    let part = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(7);
-    let topic = OffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-    let request = m::OffsetCommitRequest::default().with_group_id(group.clone());
-    let request = request.with_generation_id_or_member_epoch(-1).with_topics(vec![topic]);
+    let mut request = commit_of(group, topic, 7);
+    request.topics[0].partitions[0].partition_index = partition;
     client.ask(&request, 8).expect("an answer").topics[0].partitions[0].error_code
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use super::client::{Broker, until};
+use super::harness::{Broker, paths, until};
 
 /// Type and help text, by the metric's name.
 type Metrics = BTreeMap<String, (String, String)>;
@@ -47,18 +47,13 @@ fn exported(scrape: &str) -> Metrics {
 
 /// Adds the metrics that the Rust files below `folder` describe.
 fn add_described(folder: &Path, metrics: &mut Metrics) {
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            add_described(&path, metrics);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let source = std::fs::read_to_string(&path).unwrap();
-            for kind in ["counter", "gauge", "histogram"] {
-                for call in source.split(&format!("describe_{kind}!(")).skip(1) {
-                    let mut literals = call.split('"').skip(1).step_by(2).map(str::to_owned);
-                    let (name, help) = (literals.next().unwrap(), literals.next().unwrap());
-                    metrics.entry(name).or_insert((kind.to_owned(), help));
-                }
+    for path in paths(folder).into_iter().filter(|path| path.extension().is_some_and(|extension| extension == "rs")) {
+        let source = std::fs::read_to_string(&path).unwrap();
+        for kind in ["counter", "gauge", "histogram"] {
+            for call in source.split(&format!("describe_{kind}!(")).skip(1) {
+                let mut literals = call.split('"').skip(1).step_by(2).map(str::to_owned);
+                let (name, help) = (literals.next().unwrap(), literals.next().unwrap());
+                metrics.entry(name).or_insert((kind.to_owned(), help));
             }
         }
     }
@@ -80,10 +75,7 @@ fn render(metrics: &Metrics) -> String {
 
 #[test]
 fn the_metrics_documentation_lists_every_exported_metric() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start();
+    let Some(broker) = Broker::own(&[]) else { return };
     let mut metrics = Metrics::new();
     until("the node exports the leader's metrics", || {
         metrics = exported(&broker.page("/metrics").unwrap().1);

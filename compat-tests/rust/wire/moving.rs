@@ -4,8 +4,9 @@ mod rpk;
 
 use kafka_protocol::messages::TopicName;
 
-use super::client::{records_of, until};
-use super::cluster::{Cluster, fetch, produce_somewhere};
+use super::client::records_of;
+use super::cluster::{fetch, produce_somewhere};
+use super::harness::{Cluster, found, until};
 
 /// Waits until every node names every node where it is.
 fn all_named(cluster: &Cluster) {
@@ -13,21 +14,17 @@ fn all_named(cluster: &Cluster) {
         (1..=3).all(|node| {
             let Some(metadata) = cluster.metadata(node, None) else { return false };
             let told = metadata.brokers.iter().map(|broker| format!("{}:{}", broker.host.as_str(), broker.port));
-            told.eq(cluster.addrs.iter().cloned())
+            told.eq(cluster.kafka_addresses())
         })
     });
 }
 
 /// All records, read at the leader.
 fn all_records(cluster: &Cluster, topic: &TopicName) -> Vec<String> {
-    let mut values = Vec::new();
-    until("the records are read", || {
-        let client = cluster.leader().and_then(|leader| cluster.connect(leader));
-        let Some(part) = client.and_then(|mut client| fetch(&mut client, topic, 0, "")) else { return false };
-        values = records_of(part.records.unwrap_or_default()).into_iter().map(|(_, value)| value).collect();
-        part.error_code == 0
+    let part = found("the records are read", || {
+        fetch(&mut cluster.connect(cluster.leader()?)?, topic, 0, "").filter(|part| part.error_code == 0)
     });
-    values
+    records_of(part.records.unwrap_or_default()).into_iter().map(|(_, value)| value).collect()
 }
 
 #[test]

@@ -6,8 +6,19 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::records::Compression;
 
-use super::client::{Broker, Client, NOBODY, batch_at, batch_of};
+use super::client::{CODECS, Client, NOBODY, batch_at, batch_of};
+use super::harness::Broker;
 use super::producing::produce;
+
+pub fn request(topic: &m::TopicName, partition: i32, timestamp: i64) -> m::ListOffsetsRequest {
+    let part = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
+    let topic = ListOffsetsTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
+    m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
+}
+
+pub fn listed(client: &mut Client, request: &m::ListOffsetsRequest, version: i16) -> ListOffsetsPartitionResponse {
+    client.ask(request, version).expect("an answer").topics.remove(0).partitions.remove(0)
+}
 
 /// (error, timestamp, offset)
 pub fn list(
@@ -17,24 +28,8 @@ pub fn list(
     timestamp: i64,
     version: i16,
 ) -> (i16, i64, i64) {
-    let part = listed(client, topic, partition, timestamp, version);
+    let part = listed(client, &request(topic, partition, timestamp), version);
     (part.error_code, part.timestamp, part.offset)
-}
-
-fn listed(
-    client: &mut Client,
-    topic: &m::TopicName,
-    partition: i32,
-    timestamp: i64,
-    version: i16,
-) -> ListOffsetsPartitionResponse {
-    let part = ListOffsetsPartition::default()
-        .with_partition_index(partition)
-        .with_current_leader_epoch(-1)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-    let request = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
-    client.ask(&request, version).expect("an answer").topics.remove(0).partitions.remove(0)
 }
 
 #[test]
@@ -42,7 +37,7 @@ fn list_offsets_on_an_empty_partition_returns_the_current_leader_epoch() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for version in 4..=10 {
-        let mut epoch = |timestamp| listed(&mut client, &topic, 0, timestamp, version).leader_epoch;
+        let mut epoch = |timestamp| listed(&mut client, &request(&topic, 0, timestamp), version).leader_epoch;
         let latest = epoch(-1);
         assert!(latest >= 0, "v{version}");
         assert_eq!((epoch(-2), epoch(0)), (latest, -1), "v{version}");
@@ -54,8 +49,7 @@ fn timestamps_are_found_inside_batches_of_every_codec() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(5), broker.connect());
     let written = [("a", 100), ("b", 300), ("c", 200), ("d", 500), ("e", 400), ("f", 500), ("g", 350)];
-    let codecs = [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
-    for (partition, codec) in (0..).zip(codecs) {
+    for (partition, codec) in (0..).zip(CODECS) {
         let records = batch_at(NOBODY, -1, &written, codec);
         assert_eq!(produce(&mut client, &topic, vec![(partition, records)], 9)[0].error_code, 0);
         let mut at = |timestamp| list(&mut client, &topic, partition, timestamp, 10);
@@ -75,7 +69,7 @@ fn list_offsets_resolves_special_and_ordinary_timestamps_in_every_version() {
     }
     for time in [1_000, 5_000, 3_000] {
         let records = batch_of(NOBODY, -1, &["a", "b"], Compression::None, time);
-        assert_eq!(produce(&mut client, &topic, vec![(0, records)], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, records).error_code, 0);
     }
     for version in 1..=10 {
         let mut at = |timestamp| list(&mut client, &topic, 0, timestamp, version);
@@ -98,7 +92,7 @@ fn offset_for_leader_epoch_returns_the_log_end_offset_and_refuses_a_future_epoch
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let records = batch_of(NOBODY, -1, &["a", "b"], Compression::None, 1_000);
-    produce(&mut client, &topic, vec![(0, records)], 9);
+    client.produce(&topic, records);
     let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
     let epoch = i32::from_be_bytes(stored[12..16].try_into().unwrap());
     for version in 2..=4 {

@@ -1,14 +1,11 @@
 //! Open transactions across stops and crashes, large transactions, and transactional offsets.
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, Writer, batch, until};
-use super::cluster::Cluster;
+use super::client::{Client, Writer, batch};
 use super::fetching::read_all;
+use super::harness::{Broker, Cluster, until};
 use super::members;
 use super::transactions::{Producer, transactional_id};
 
@@ -71,10 +68,7 @@ fn commit_100(producers: Vec<Producer>, connect: impl Fn() -> Client, topic: &m:
 #[test]
 fn sigterm_of_a_single_node_aborts_none_of_100_open_transactions() {
     for staging in ["katomic.txn.staging=auto", "katomic.txn.staging=memory"] {
-        let mut broker = Broker::start_with(&[staging]);
-        if broker.is_kafka() {
-            return;
-        }
+        let Some(mut broker) = Broker::unless_kafka(&[staging]) else { return };
         let topic = broker.topic(1);
         let producers = open_100(|| broker.connect(), &topic);
         broker.terminate();
@@ -98,10 +92,7 @@ fn sigterm_of_the_leader_of_three_aborts_none_of_100_open_transactions() {
 
 #[test]
 fn a_busy_transactional_producer_commits_again_after_a_graceful_broker_restart() {
-    let mut broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(mut broker) = Broker::unless_kafka(&[]) else { return };
     let (warm, topic) = (broker.topic(1), broker.topic(1));
     let mut producer = Producer::new(&broker, JAVA, &transactional_id());
     make_busy(&broker, &mut producer, &warm);
@@ -115,10 +106,7 @@ fn a_busy_transactional_producer_commits_again_after_a_graceful_broker_restart()
 
 #[test]
 fn a_crash_aborts_only_the_transaction_staged_in_memory_and_logs_the_cause() {
-    let mut broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(mut broker) = Broker::unless_kafka(&[]) else { return };
     let (warm, topic) = (broker.topic(1), broker.topic(1));
     let [mut resumed, mut idle, mut busy] = [(); 3].map(|()| Producer::new(&broker, JAVA, &transactional_id()));
     // As Flink does: the first transaction after InitProducerId, committed from another connection.
@@ -161,10 +149,7 @@ fn a_transaction_over_the_memory_budget_commits_and_so_does_a_newer_small_one() 
 
 #[test]
 fn a_produce_over_the_transaction_size_limit_gets_policy_violation() {
-    let broker = Broker::start_with(&["katomic.txn.bytes.max=1048576"]);
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&["katomic.txn.bytes.max=1048576"]) else { return };
     let topic = broker.topic(1);
     let mut producer = Producer::new(&broker, JAVA, &transactional_id());
     let value = "v".repeat(400_000);
@@ -177,15 +162,10 @@ fn a_produce_over_the_transaction_size_limit_gets_policy_violation() {
 
 /// Stages an offset of the topic's first partition, on behalf of a member of generation 1 or of none.
 pub fn stage_offset(producer: &mut Producer, of: (&m::GroupId, &m::TopicName), member: Option<&StrBytes>, offset: i64) {
-    let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let request = m::TxnOffsetCommitRequest::default()
-        .with_transactional_id(producer.id.clone())
-        .with_group_id(of.0.clone())
-        .with_producer_id(m::ProducerId(producer.writer.id))
-        .with_producer_epoch(producer.writer.epoch)
+    let request = producer
+        .offset_of(of.0, of.1, offset)
         .with_generation_id(if member.is_some() { 1 } else { -1 })
-        .with_member_id(member.cloned().unwrap_or_default())
-        .with_topics(vec![TxnOffsetCommitRequestTopic::default().with_name(of.1.clone()).with_partitions(vec![part])]);
+        .with_member_id(member.cloned().unwrap_or_default());
     assert_eq!(producer.commit_offsets(&request, 5), 0);
 }
 

@@ -1,13 +1,13 @@
 //! The opt-in fused outbox mode, which writes a worker's records and source offsets as one log entry.
 
-use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, NOBODY, batch, fresh, until};
+use super::client::{Client, NOBODY, batch, fresh};
 use super::fetching::read_all;
+use super::harness::{Broker, until};
+use super::members;
 use super::producing::produce;
 
 const FUSED: &[&str] = &["outbox.fused.enabled=true", "outbox.fused.flush.ms=60000"];
@@ -31,38 +31,21 @@ impl Consumer {
     }
 
     fn join(&mut self) {
-        let protocol = m::join_group_request::JoinGroupRequestProtocol::default()
-            .with_name(StrBytes::from_static_str("range"))
-            .with_metadata(Bytes::from_static(b"subscription"));
-        let join = m::JoinGroupRequest::default()
-            .with_group_id(self.group.clone())
-            .with_session_timeout_ms(30_000)
-            .with_rebalance_timeout_ms(30_000)
-            .with_protocol_type(StrBytes::from_static_str("consumer"))
-            .with_protocols(vec![protocol]);
+        let join = members::join(&self.group, "consumer", &"subscription".into(), &StrBytes::default());
         let first = self.client.ask(&join, 9).expect("an answer");
         assert_eq!(first.error_code, 79, "KIP-394: an id first");
         self.member = first.member_id;
         let joined = self.client.ask(&join.with_member_id(self.member.clone()), 9).expect("an answer");
         assert_eq!(joined.error_code, 0);
         self.generation = joined.generation_id;
-        let assignment = m::sync_group_request::SyncGroupRequestAssignment::default()
-            .with_member_id(self.member.clone())
-            .with_assignment(assignment_of(&self.topic));
-        let sync = m::SyncGroupRequest::default()
-            .with_group_id(self.group.clone())
-            .with_generation_id(self.generation)
-            .with_member_id(self.member.clone())
-            .with_assignments(vec![assignment]);
+        let assignment = members::assignment_of(&self.topic, &[0]);
+        let sync = members::sync_of(&self.group, self.generation, &self.member, &assignment);
         assert_eq!(self.client.ask(&sync, 3).expect("an answer").error_code, 0);
         self.committed();
     }
 
     fn beat(&mut self) {
-        let beat = m::HeartbeatRequest::default()
-            .with_group_id(self.group.clone())
-            .with_generation_id(self.generation)
-            .with_member_id(self.member.clone());
+        let beat = members::heartbeat_of(&self.group, self.generation, &self.member);
         assert_eq!(self.client.ask(&beat, 4).expect("an answer").error_code, 0);
     }
 
@@ -75,28 +58,11 @@ impl Consumer {
     }
 
     fn commit(&mut self, offset: i64) -> i16 {
-        let part = OffsetCommitRequestPartition::default().with_partition_index(0).with_committed_offset(offset);
-        let topic = OffsetCommitRequestTopic::default().with_name(self.topic.clone()).with_partitions(vec![part]);
-        let commit = m::OffsetCommitRequest::default()
-            .with_group_id(self.group.clone())
+        let commit = members::commit_of(&self.group, &self.topic, offset)
             .with_generation_id_or_member_epoch(self.generation)
-            .with_member_id(self.member.clone())
-            .with_topics(vec![topic]);
+            .with_member_id(self.member.clone());
         self.client.ask(&commit, 8).expect("an answer").topics[0].partitions[0].error_code
     }
-}
-
-/// ConsumerProtocol, version 0: partition 0 of one topic.
-pub fn assignment_of(topic: &m::TopicName) -> Bytes {
-    let mut out = BytesMut::new();
-    out.put_i16(0);
-    out.put_i32(1);
-    out.put_i16(topic.0.len() as i16);
-    out.put_slice(topic.0.as_bytes());
-    out.put_i32(1);
-    out.put_i32(0);
-    out.put_i32(-1);
-    out.freeze()
 }
 
 fn entries(broker: &Broker) -> f64 {
@@ -105,10 +71,7 @@ fn entries(broker: &Broker) -> f64 {
 
 #[test]
 fn a_fused_workers_records_and_offsets_commit_in_one_entry_and_appear_together() {
-    let broker = Broker::start_with(FUSED);
-    if broker.data_dir().is_none() {
-        return;
-    }
+    let Some(broker) = Broker::own(FUSED) else { return };
     let (source, target, group) = (broker.topic(1), broker.topic(2), m::GroupId(fresh("group")));
     let mut producer = broker.connect().named("outbox.w1").introduced("apache-kafka-java");
     let mut consumer = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
@@ -131,14 +94,11 @@ fn a_fused_workers_records_and_offsets_commit_in_one_entry_and_appear_together()
 
 #[test]
 fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
-    let mut broker = Broker::start_with(FUSED);
-    if broker.data_dir().is_none() {
-        return;
-    }
+    let Some(mut broker) = Broker::own(FUSED) else { return };
     let (source, target, group) = (broker.topic(1), broker.topic(1), m::GroupId(fresh("group")));
     let mut producer = broker.connect().named("outbox.w1");
     let consumer = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
-    let told = &produce(&mut producer, &target, vec![(0, batch(NOBODY, -1, &["lost"]))], 9)[0];
+    let told = producer.produce(&target, batch(NOBODY, -1, &["lost"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     assert!(broker.restart());
     // The client rejoins in the background, but the application commits work from before the restart.
@@ -148,7 +108,7 @@ fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
     assert_eq!(again.committed(), -1);
     again.join();
     let mut producer = broker.connect().named("outbox.w1");
-    let told = &produce(&mut producer, &target, vec![(0, batch(NOBODY, -1, &["again"]))], 9)[0];
+    let told = producer.produce(&target, batch(NOBODY, -1, &["again"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1), "it is armed again");
     assert_eq!(again.commit(1), 0);
     assert_eq!(read_all(&mut broker.connect(), &target, 0), [(0, "again".to_owned())]);
@@ -156,14 +116,11 @@ fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
 
 #[test]
 fn a_fused_workers_uncommitted_records_are_written_after_the_flush_timeout() {
-    let broker = Broker::start_with(&["outbox.fused.enabled=true", "outbox.fused.flush.ms=200"]);
-    if broker.data_dir().is_none() {
-        return;
-    }
+    let Some(broker) = Broker::own(&["outbox.fused.enabled=true", "outbox.fused.flush.ms=200"]) else { return };
     let (source, target, group) = (broker.topic(1), broker.topic(1), m::GroupId(fresh("group")));
     let mut producer = broker.connect().named("outbox.w1");
     let mut consumer = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
-    let told = &produce(&mut producer, &target, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0];
+    let told = producer.produce(&target, batch(NOBODY, -1, &["a"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     let mut reader = broker.connect();
     // Only the stage of a live worker is written. A dead one is covered by

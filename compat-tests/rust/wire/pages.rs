@@ -3,27 +3,14 @@
 mod details;
 mod entries;
 
-use std::process::{Command, Stdio};
-
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};
 
 use super::cli::open_transaction;
-use super::client::{Broker, asked, fresh, port, until};
-use super::cluster::Cluster;
-use super::data_dir::katomic;
+use super::client::fresh;
+use super::harness::http::{asked, has_status, json_page};
+use super::harness::{Broker, Cluster, Machine, Node, found, is_foreign, katomic, until};
 use super::members;
-
-fn json_of(broker: &Broker, path: &str) -> Value {
-    let (code, body) = broker.page(path).expect("ours");
-    assert_eq!(code, 200, "{body}");
-    serde_json::from_str(&body).expect("JSON")
-}
-
-/// Starts a node, unless the tests run against another broker.
-fn own_broker(settings: &[&str]) -> Option<Broker> {
-    std::env::var("BOOTSTRAP").is_err().then(|| Broker::start_with(settings))
-}
 
 /// Encodes text as the value of a query parameter.
 fn encoded(text: &str) -> String {
@@ -42,13 +29,10 @@ fn put(broker: &Broker, path: &str) -> (u16, String) {
 
 #[test]
 fn the_overview_page_shows_topics_and_open_transactions() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start();
+    let Some(broker) = Broker::own(&[]) else { return };
     let (topic, id) = (broker.topic(3), fresh("page"));
     open_transaction(&broker, &topic, &id);
-    let seen = json_of(&broker, "/v1/overview");
+    let seen = broker.json("/v1/overview");
     assert_eq!((&seen["cluster"]["leader"], &seen["node_id"]), (&seen["node_id"], &seen["cluster"]["leader"]));
     let of = |list: &str, column: &str, name: &str| {
         let rows = seen[list]["rows"].as_array().expect("rows");
@@ -63,11 +47,8 @@ fn the_overview_page_shows_topics_and_open_transactions() {
 
 #[test]
 fn a_log_level_set_through_the_admin_api_reverts_when_it_expires() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start();
-    let filter = || json_of(&broker, "/v1/config/log_level")["filter"].as_str().expect("text").to_owned();
+    let Some(broker) = Broker::own(&[]) else { return };
+    let filter = || broker.json("/v1/config/log_level")["filter"].as_str().expect("text").to_owned();
     let before = filter();
     let trace = |seconds: u32| {
         let (code, body) = put(&broker, &format!("/v1/config/log_level/katomic::net?level=trace&expires={seconds}"));
@@ -86,42 +67,25 @@ fn a_log_level_set_through_the_admin_api_reverts_when_it_expires() {
 
 #[test]
 fn a_slow_request_is_logged_with_its_api_correlation_id_and_duration() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start_with(&["katomic.slow.request.ms=1"]);
-    let log = broker.data_dir().expect("ours").with_file_name("log");
-    let mut logged = String::new();
-    until("one takes more than a millisecond", || {
+    let Some(broker) = Broker::own(&["katomic.slow.request.ms=1"]) else { return };
+    let line = found("one takes more than a millisecond", || {
         broker.topic(500);
-        logged = std::fs::read_to_string(&log).expect("it is there");
-        logged.contains("slow request")
+        broker.log().lines().find(|line| line.contains("slow request")).map(str::to_owned)
     });
-    let line = logged.lines().find(|line| line.contains("slow request")).expect("it was just found");
     assert!(line.contains("api=\"") && line.contains("correlation_id=") && line.contains("took_ms="), "{line}");
 }
 
 #[test]
 fn a_node_keeps_running_when_its_stderr_pipe_is_closed() {
-    if std::env::var("BOOTSTRAP").is_ok() {
+    if is_foreign() {
         return;
     }
-    let (dir, admin) = (tempfile::tempdir().expect("a directory"), port());
-    let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"))
-        .args(["serve", "--kafka-addr", &port(), "--admin-addr", &admin, "--rpc-addr", &port(), "--data-dir"])
-        .arg(dir.path().join("data"))
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary was built with this test");
-    drop(node.stderr.take());
-    let mut ended = None;
-    until("it serves, or ends", || {
-        ended = node.try_wait().expect("it is ours");
-        ended.is_some() || asked(&admin, "GET", "/v1/status/ready").is_some_and(|(code, _)| code == 200)
-    });
-    let _ = node.kill();
-    node.wait().expect("it ends");
-    assert_eq!(ended, None);
+    let (reader, writer) = std::io::pipe().unwrap();
+    let mut machine = Machine::new();
+    machine.start_logging_to(&Node::serve(), writer);
+    drop(reader);
+    until("it serves, or ends", || machine.exit_status().is_some() || has_status(&machine.admin, "ready"));
+    assert_eq!(machine.exit_status(), None);
 }
 
 #[test]
@@ -129,38 +93,38 @@ fn dead_nodes_are_shown_as_down_and_fail_the_cluster_status() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let leader = cluster.await_leader();
     let (first, last) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let admin = cluster.admin[last - 1].clone();
-    let status = || katomic(&["cluster", "status", "--admin-addr", &admin]);
+    let admin = cluster.node(last).admin.clone();
+    let status = || katomic("cluster status").admin(&admin).run();
     let is_down = |said: &str, node: usize| {
         let row = said.lines().find(|line| line.starts_with(&format!("{node} "))).expect("every member has a row");
         row.split_whitespace().nth(2) == Some("down") && said.contains(&format!("node {node} is down"))
     };
-    until("a healthy cluster passes", || status().0);
+    until("a healthy cluster passes", || status().is_ok);
     cluster.kill(first);
     until("one voter is down", || {
-        let (ok, said) = status();
-        !ok && is_down(&said, first) && !is_down(&said, leader) && !said.contains("no leader")
+        let output = status();
+        let said = output.text();
+        !output.is_ok && is_down(&said, first) && !is_down(&said, leader) && !said.contains("no leader")
     });
     cluster.kill(leader);
     until("there is no leader", || {
-        let (ok, said) = status();
-        !ok && is_down(&said, first) && is_down(&said, leader) && said.contains("the cluster has no leader")
+        let output = status();
+        let said = output.text();
+        !output.is_ok && is_down(&said, first) && is_down(&said, leader) && said.contains("the cluster has no leader")
     });
-    assert!(status().1.contains("katomic unsafe-recover"));
-    assert!(!katomic(&["cluster", "status", "--json", "--admin-addr", &admin]).0);
-    let (ok, said) = katomic(&["cluster", "remove", &first.to_string(), "--admin-addr", &admin]);
-    assert!(!ok && said.contains("katomic unsafe-recover"), "{said}");
-    let page: Value = serde_json::from_str(&asked(&admin, "GET", "/v1/overview").expect("it runs").1).expect("JSON");
+    assert!(status().text().contains("katomic unsafe-recover"));
+    assert!(!katomic("cluster status --json").admin(&admin).run().is_ok);
+    let said = katomic("cluster remove").args([&first.to_string(), "--admin-addr", &admin]).run().failed().text();
+    assert!(said.contains("katomic unsafe-recover"), "{said}");
+    let page = json_page(&admin, "/v1/overview").expect("JSON");
     let down = |node: usize| page["cluster"]["members"][node - 1]["is_down"].clone();
     assert_eq!([leader, first, last].map(down), [true, true, false].map(Value::from));
 }
 
 #[test]
 fn topic_changes_timeouts_and_expired_members_are_logged_once() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let mut broker = Broker::start_with(&["group.min.session.timeout.ms=100", "group.initial.rebalance.delay.ms=0"]);
+    let settings = ["group.min.session.timeout.ms=100", "group.initial.rebalance.delay.ms=0"];
+    let Some(mut broker) = Broker::own(&settings) else { return };
     let (topic, group, mut client) = (broker.topic(2), members::group(), broker.connect());
     let join = members::join(&group, "consumer", &members::subscription(&[&topic]), &Default::default());
     assert_eq!(client.ask(&join.with_session_timeout_ms(100), 3).expect("an answer").error_code, 0);
@@ -170,8 +134,8 @@ fn topic_changes_timeouts_and_expired_members_are_logged_once() {
     let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(id.clone()).with_group_id(group.clone());
     let add = add.with_producer_id(producer.producer_id).with_producer_epoch(producer.producer_epoch);
     assert_eq!(client.ask(&add, 3).expect("an answer").error_code, 0);
-    assert!(!katomic(&["topic", "create", &topic, "--bootstrap", broker.addr()]).0, "it exists");
-    assert!(katomic(&["topic", "delete", &topic, "--bootstrap", broker.addr()]).0);
+    assert!(!katomic("topic create").args([&topic, "--bootstrap", broker.addr()]).run().is_ok, "it exists");
+    assert!(katomic("topic delete").args([&topic, "--bootstrap", broker.addr()]).run().is_ok);
     let expected = [
         format!("created a topic topic=\"{}\" partitions=2", topic.as_str()),
         format!("deleted a topic topic=\"{}\"", topic.as_str()),

@@ -7,8 +7,9 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Compression;
 
-use super::client::{Broker, Client, NOBODY, Writer, batch, batch_at, batch_of, now_ms, patched, until};
+use super::client::{CODECS, Client, NOBODY, Writer, batch, batch_at, batch_of, now_ms, patched};
 use super::fetching::read_all;
+use super::harness::{Broker, Node, katomic, until};
 
 pub fn request(topic: &m::TopicName, parts: Vec<(i32, Bytes)>) -> m::ProduceRequest {
     let parts = parts
@@ -103,8 +104,8 @@ fn an_acks_0_produce_gets_no_response_and_an_error_closes_its_connection() {
     for _ in 0..5 {
         client.send(&request(&topic, vec![(0, batch(NOBODY, -1, &["quiet"]))]).with_acks(0), 9);
     }
-    let parts = produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["loud"]))], 9);
-    assert_eq!((parts[0].error_code, parts[0].base_offset), (0, 5));
+    let part = client.produce(&topic, batch(NOBODY, -1, &["loud"]));
+    assert_eq!((part.error_code, part.base_offset), (0, 5));
     client.send(&request(&topic, vec![(7, batch(NOBODY, -1, &["nowhere"]))]).with_acks(0), 9);
     assert!(client.is_closed());
 }
@@ -124,10 +125,10 @@ fn a_produce_with_an_unsupported_acks_value_gets_invalid_required_acks() {
 fn all_codecs_pass_through_byte_for_byte_and_zstd_needs_version_7() {
     let broker = Broker::start();
     let mut client = broker.connect();
-    for codec in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
+    for codec in CODECS {
         let topic = broker.topic(1);
         let sent = batch_of(NOBODY, -1, &["one", "two", "three"], codec, now_ms());
-        assert_eq!(produce(&mut client, &topic, vec![(0, sent.clone())], 9)[0].error_code, 0, "{codec:?}");
+        assert_eq!(client.produce(&topic, sent.clone()).error_code, 0, "{codec:?}");
         let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
         assert_eq!(stored.slice(16..), sent.slice(16..), "{codec:?}");
         if codec == Compression::Zstd {
@@ -142,7 +143,7 @@ fn a_log_append_time_topic_replaces_client_timestamps_with_the_brokers() {
     let topic = broker.topic_with(1, &[("message.timestamp.type", "LogAppendTime")]);
     let mut client = broker.connect();
     let before = now_ms();
-    let part = &produce(&mut client, &topic, vec![(0, batch_of(NOBODY, -1, &["a"], Compression::None, 1_000))], 9)[0];
+    let part = client.produce(&topic, batch_of(NOBODY, -1, &["a"], Compression::None, 1_000));
     assert_eq!(part.error_code, 0);
     assert!((before..=now_ms()).contains(&part.log_append_time_ms), "{}", part.log_append_time_ms);
     let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
@@ -162,7 +163,7 @@ fn timestamps_outside_the_topics_limits_are_refused() {
     let (topic, mut client) = (broker.topic_with(1, &limits), broker.connect());
     let mut code = |ahead_ms: i64| {
         let sent = batch_of(NOBODY, -1, &["a"], Compression::None, now_ms() + ahead_ms);
-        produce(&mut client, &topic, vec![(0, sent)], 9)[0].error_code
+        client.produce(&topic, sent).error_code
     };
     assert_eq!([-1_200_000, -300_000, 300_000, 1_200_000].map(&mut code), [32, 0, 0, 32]);
 }
@@ -171,22 +172,19 @@ fn timestamps_outside_the_topics_limits_are_refused() {
 fn a_retried_batch_is_stored_once_and_a_gap_is_refused() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    let init = m::InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(1_000);
-    let id = client.ask(&init, 4).expect("an answer");
-    assert_eq!((id.error_code, id.producer_epoch), (0, 0));
-    let writer = Writer { id: id.producer_id.0, epoch: 0, transactional: false };
+    let writer = client.new_writer().unwrap();
     let mut send = |sequence: i32, values: &[&str]| {
-        let part = produce(&mut client, &topic, vec![(0, batch(writer, sequence, values))], 9).remove(0);
+        let part = client.produce(&topic, batch(writer, sequence, values));
         (part.error_code, part.base_offset)
     };
     assert_eq!(send(0, &["a", "b"]), (0, 0));
     assert_eq!(send(2, &["c"]), (0, 2));
     let retry = batch(writer, 3, &["d"]);
     for _ in 0..3 {
-        let part = produce(&mut client, &topic, vec![(0, retry.clone())], 9).remove(0);
+        let part = client.produce(&topic, retry.clone());
         assert_eq!((part.error_code, part.base_offset), (0, 3));
     }
-    let gap = produce(&mut client, &topic, vec![(0, batch(writer, 9, &["z"]))], 9).remove(0);
+    let gap = client.produce(&topic, batch(writer, 9, &["z"]));
     assert_eq!((gap.error_code, gap.base_offset), (45, -1));
     assert_eq!(read_all(&mut client, &topic, 0).len(), 4);
 }
@@ -199,7 +197,7 @@ fn a_new_producers_later_batches_are_refused_until_its_first_is_stored() {
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let new = Writer { id: 4_711, epoch: 0, transactional: false };
     let mut send = |sequence: i32, values: &[&str]| {
-        let part = produce(&mut client, &topic, vec![(0, batch(new, sequence, values))], 9).remove(0);
+        let part = client.produce(&topic, batch(new, sequence, values));
         (part.error_code, part.base_offset)
     };
     assert_eq!([send(2, &["c"]), send(3, &["d"])], [(19, -1), (19, -1)]);
@@ -207,7 +205,7 @@ fn a_new_producers_later_batches_are_refused_until_its_first_is_stored() {
     // A producer whose state expired continues at its sequence after a retry.
     let mut send = |sequence: i32| {
         let old = Writer { id: 4_712, ..new };
-        produce(&mut client, &topic, vec![(0, batch(old, sequence, &["e"]))], 9).remove(0).error_code
+        client.produce(&topic, batch(old, sequence, &["e"])).error_code
     };
     assert_eq!([send(70), send(71), send(70), send(71)], [19, 19, 0, 0]);
 }
@@ -215,7 +213,8 @@ fn a_new_producers_later_batches_are_refused_until_its_first_is_stored() {
 #[test]
 fn a_node_writes_to_more_partitions_than_its_initial_open_file_limit() {
     const PARTITIONS: i32 = 300;
-    let broker = Broker::start_with_few_files(200);
+    let with_few_files = ["sh", "-c", r#"ulimit -Sn 200 && exec "$0" "$@""#];
+    let broker = Node::of(katomic("serve").wrapper(&with_few_files)).start();
     let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
     let parts = (0..PARTITIONS).map(|partition| (partition, batch(NOBODY, -1, &["kept"])));
     let told = produce(&mut client, &topic, parts.collect(), 9);
@@ -229,9 +228,6 @@ fn a_node_writes_to_more_partitions_than_its_initial_open_file_limit() {
     });
     assert_eq!(read_all(&mut client, &topic, PARTITIONS - 1), [(0, "kept".to_owned())]);
 }
-
-const CODECS: [Compression; 5] =
-    [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];
 
 /// Returns the batch with other bytes after its header, and with the length and CRC that go with them.
 fn with_body(batch: &Bytes, body: &[u8]) -> Bytes {
@@ -275,7 +271,7 @@ fn max_timestamp_is_set_from_the_records() {
             let time = now + 10 * n;
             let right = batch_at(NOBODY, -1, &[("a", time), ("b", time + 5), ("c", time + 2)], codec);
             let sent = patched(&right, 35, &wrong.to_be_bytes());
-            assert_eq!(produce(&mut client, &topic, vec![(0, sent)], 9)[0].error_code, 0, "{codec:?} {wrong}");
+            assert_eq!(client.produce(&topic, sent).error_code, 0, "{codec:?} {wrong}");
             let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 3 * n);
             assert_eq!(stored.slice(16..), right.slice(16..), "{codec:?} {wrong}");
             assert_eq!(super::offsets::list(&mut client, &topic, 0, time + 1, 7), (0, time + 5, 3 * n + 1));
@@ -289,7 +285,7 @@ fn one_out_of_range_record_gets_invalid_timestamp_with_its_batch_index() {
     let (topic, now) = (broker.topic(1), now_ms());
     let sent = batch_at(NOBODY, -1, &[("a", now), ("b", now + 7_200_000), ("c", now)], Compression::Gzip);
     let understated = patched(&sent, 35, &now.to_be_bytes());
-    let part = produce(&mut broker.connect(), &topic, vec![(0, understated)], 9).remove(0);
+    let part = broker.connect().produce(&topic, understated);
     let named: Vec<i32> = part.record_errors.iter().map(|error| error.batch_index).collect();
     assert_eq!((part.error_code, named), (32, vec![1]));
 }
@@ -302,7 +298,7 @@ fn relaxed_validation_lets_only_compressed_batches_through_unread() {
     let (plain, other_codec) = (broker.topic(1), broker.topic_with(1, &[("compression.type", "lz4")]));
     let code = |topic, codec| {
         let bad = with_count(&batch_of(NOBODY, -1, &["one", "two"], codec, now_ms()), 1);
-        produce(&mut broker.connect(), topic, vec![(0, bad)], 9)[0].error_code
+        broker.connect().produce(topic, bad).error_code
     };
     assert_eq!([code(&plain, Compression::None), code(&plain, Compression::Gzip)], [87, unread]);
     assert_eq!(code(&other_codec, Compression::Gzip), 87);
@@ -314,6 +310,6 @@ fn a_small_batch_may_decompress_to_many_megabytes() {
     let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(8 << 20));
     let sent = batch_of(NOBODY, -1, &[&value, "last"], Compression::Zstd, now_ms());
     assert!(sent.len() < 8 << 10);
-    assert_eq!(produce(&mut client, &topic, vec![(0, with_count(&sent, 3))], 9)[0].error_code, 87);
-    assert_eq!(produce(&mut client, &topic, vec![(0, sent)], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, with_count(&sent, 3)).error_code, 87);
+    assert_eq!(client.produce(&topic, sent).error_code, 0);
 }

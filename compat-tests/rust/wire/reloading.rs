@@ -1,18 +1,15 @@
 //! Reloading the `--config` file of a running node, by SIGHUP and over HTTP.
 
-use kafka_protocol::messages as m;
 use serde_json::{Value, json};
 
-use super::client::{Broker, asked, fresh, until};
+use super::harness::http::asked;
+use super::harness::{Broker, Node, Signal, until};
 
 const INVALID_TRANSACTION_TIMEOUT: i16 = 50;
 
 /// What a producer is told that asks for a transaction timeout of a minute.
 fn init(broker: &Broker) -> i16 {
-    let request = m::InitProducerIdRequest::default()
-        .with_transactional_id(Some(m::TransactionalId(fresh("reload"))))
-        .with_transaction_timeout_ms(60_000);
-    broker.connect().ask(&request, 4).expect("an answer").error_code
+    crate::settings::init(&mut broker.connect(), 60_000)
 }
 
 fn reload(broker: &Broker) -> (u16, Value) {
@@ -22,22 +19,18 @@ fn reload(broker: &Broker) -> (u16, Value) {
 
 #[test]
 fn a_config_reload_applies_a_valid_file_and_nothing_of_an_invalid_one() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("katomic.toml");
     let write = |text: &str| std::fs::write(&file, text).expect("it can be written");
     write("");
-    let broker = Broker::start_with_file(&file);
+    let Some(broker) = Node::serve().config(&file).start_own() else { return };
     assert_eq!(init(&broker), 0);
 
     write("log = \"info,katomic::net=debug\"\n[set]\n\"transaction.max.timeout.ms\" = 50000\n\"num.partitions\" = 3\n");
-    broker.signal("-HUP");
+    broker.signal(Signal::HUP);
     until("it is taken over", || init(&broker) == INVALID_TRANSACTION_TIMEOUT);
-    let log = broker.data_dir().expect("ours").with_file_name("log");
     until("what needs a restart is logged", || {
-        let logged = std::fs::read_to_string(&log).expect("it is there");
+        let logged = broker.log();
         logged.lines().any(|line| line.contains("needs a restart") && line.contains("num.partitions"))
     });
     let (_, filter) = broker.page("/v1/config/log_level").expect("ours");
@@ -56,11 +49,8 @@ fn a_config_reload_applies_a_valid_file_and_nothing_of_an_invalid_one() {
 
 #[test]
 fn a_reload_without_a_config_file_fails_and_the_node_keeps_serving() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let broker = Broker::start();
-    broker.signal("-HUP");
+    let Some(broker) = Broker::own(&[]) else { return };
+    broker.signal(Signal::HUP);
     let (code, said) = reload(&broker);
     assert!(code == 400 && said["message"].as_str().is_some_and(|text| text.contains("--config")), "{said}");
     assert_eq!(init(&broker), 0);

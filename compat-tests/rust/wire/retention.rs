@@ -5,13 +5,14 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use kafka_protocol::records::Compression;
 
-use super::changing::{SET, TOPIC, change};
-use super::client::{Broker, Client, NOBODY, Writer, batch, batch_of, fresh, now_ms, records_of, until};
+use super::changing::{SET, change};
+use super::client::{Client, NOBODY, batch, batch_of, fresh, now_ms, records_of};
 use super::fetching;
+use super::harness::{Broker, is_foreign, until};
 use super::offsets::list;
 use super::producing::produce;
+use super::requests::{EARLIEST, TOPIC};
 
-const EARLIEST: i64 = -2;
 pub const HOUR_MS: i64 = 3_600_000;
 
 /// (error, low watermark)
@@ -33,8 +34,7 @@ pub fn earliest(client: &mut Client, topic: &m::TopicName) -> i64 {
 
 /// (error, log start, high watermark, first record)
 fn fetch(client: &mut Client, topic: &m::TopicName, offset: i64) -> (i16, i64, i64, Option<i64>) {
-    let response = client.ask(&fetching::request(topic, &[(0, offset)]), 11).expect("an answer");
-    let part = response.responses[0].partitions[0].clone();
+    let part = client.fetch(&fetching::request(topic, &[(0, offset)]), 11);
     let first = records_of(part.records.unwrap_or_default()).first().map(|(offset, _)| *offset);
     (part.error_code, part.log_start_offset, part.high_watermark, first)
 }
@@ -45,7 +45,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
     let (topic, mut client) = (broker.topic_with(1, &[("retention.ms", "-1")]), broker.connect());
     for time in [1_000, 2_000, 3_000] {
         let records = batch_of(NOBODY, -1, &["a", "b", "c", "d"], Compression::None, time);
-        assert_eq!(produce(&mut client, &topic, vec![(0, records)], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, records).error_code, 0);
     }
     for (version, offset) in [(0, 2), (1, 3), (2, 6)] {
         assert_eq!(delete(&mut client, &topic, 0, offset, version), (0, offset), "v{version}");
@@ -62,7 +62,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
         assert_eq!(fetch(client, &topic, 6), (0, 6, 12, Some(4)), "the batch around the start, whole");
     };
     check(&mut client);
-    let part = &produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["e"]))], 9)[0];
+    let part = client.produce(&topic, batch(NOBODY, -1, &["e"]));
     assert_eq!((part.error_code, part.base_offset, part.log_start_offset), (0, 12, 6));
     assert_eq!(delete(&mut client, &topic, 0, -1, 2), (0, 13), "all of it");
     assert_eq!(fetch(&mut client, &topic, 13), (0, 13, 13, None));
@@ -74,7 +74,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
             (13, 1),
             "a crash changes nothing"
         );
-        let part = &produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["f"]))], 9)[0];
+        let part = client.produce(&topic, batch(NOBODY, -1, &["f"]));
         assert_eq!((part.base_offset, part.log_start_offset), (13, 13));
     }
 }
@@ -112,16 +112,14 @@ fn delete_records_reports_errors_per_partition() {
 fn producer_sequences_survive_delete_records() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    let init = m::InitProducerIdRequest::default().with_transactional_id(None);
-    let pair = client.ask(&init, 4).expect("an answer");
-    let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: false };
+    let writer = client.new_writer().unwrap();
     let first = batch(writer, 0, &["a", "b"]);
-    assert_eq!(produce(&mut client, &topic, vec![(0, first.clone())], 9)[0].base_offset, 0);
+    assert_eq!(client.produce(&topic, first.clone()).base_offset, 0);
     assert_eq!(delete(&mut client, &topic, 0, -1, 2), (0, 2));
-    let again = &produce(&mut client, &topic, vec![(0, first)], 9)[0];
+    let again = client.produce(&topic, first);
     assert_eq!((again.error_code, again.base_offset), (0, 0), "a retry is known");
-    assert_eq!(produce(&mut client, &topic, vec![(0, batch(writer, 5, &["x"]))], 9)[0].error_code, 45);
-    let next = &produce(&mut client, &topic, vec![(0, batch(writer, 2, &["c"]))], 9)[0];
+    assert_eq!(client.produce(&topic, batch(writer, 5, &["x"])).error_code, 45);
+    let next = client.produce(&topic, batch(writer, 2, &["c"]));
     assert_eq!((next.error_code, next.base_offset), (0, 2));
 }
 
@@ -131,7 +129,7 @@ const STAMPED: (&str, &str) = ("message.timestamp.type", "LogAppendTime");
 
 /// A broker that looks at retention all the time, or None.
 fn retaining() -> Option<Broker> {
-    let runs = std::env::var("BOOTSTRAP").is_ok() && std::env::var("RETENTION_CHECKED").is_err();
+    let runs = is_foreign() && std::env::var("RETENTION_CHECKED").is_err();
     (!runs).then(|| Broker::start_with(&["log.retention.check.interval.ms=50"]))
 }
 
@@ -147,7 +145,7 @@ pub fn topic_of(broker: &Broker, times: &[i64], configs: &[(&str, &str)]) -> m::
     let topic = broker.topic_with(1, &at_first);
     let mut client = broker.connect();
     for time in times {
-        assert_eq!(produce(&mut client, &topic, vec![(0, large(*time))], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, large(*time)).error_code, 0);
     }
     let set: Vec<_> = kept_by.iter().map(|(name, value)| (*name, SET, Some(*value))).collect();
     assert_eq!(change(&mut client, TOPIC, &topic, &set, 1), 0);
@@ -214,6 +212,6 @@ fn time_retention_deletes_segments_by_max_timestamp_including_the_active_one() {
         assert_eq!(earliest(&mut client, topic), *start, "{case}");
     }
     let (_, topic, _) = &topics[0];
-    let part = &produce(&mut client, topic, vec![(0, large(now))], 9)[0];
+    let part = client.produce(topic, large(now));
     assert_eq!((part.base_offset, part.log_start_offset), (4, 4), "an emptied log goes on");
 }

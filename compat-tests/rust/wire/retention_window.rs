@@ -4,27 +4,26 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::records::Compression;
 use serde_json::{Value, json};
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::changing::{SET, TOPIC, change};
-use super::client::{Broker, NOBODY, batch_of, fresh, now_ms, page_of, until};
-use super::cluster::{self, Cluster};
+use super::changing::{SET, change};
+use super::client::{NOBODY, batch_of, fresh, now_ms};
+use super::cluster;
+use super::harness::http::page_of;
+use super::harness::{Broker, Cluster, until};
 use super::producing::produce;
+use super::requests::TOPIC;
 use super::retention::{HOUR_MS, delete, earliest, large, topic_of};
 
 /// A node of our own that looks at retention all the time, or None.
 fn started() -> Option<Broker> {
-    std::env::var("BOOTSTRAP").is_err().then(|| Broker::start_with(&["log.retention.check.interval.ms=50"]))
+    Broker::own(&["log.retention.check.interval.ms=50"])
 }
 
 fn commit(broker: &Broker, group: &m::GroupId, topic: &m::TopicName, offset: i64) {
-    let part = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let topic = OffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
-    let commit = m::OffsetCommitRequest::default().with_group_id(group.clone()).with_topics(vec![topic]);
-    let commit = commit.with_generation_id_or_member_epoch(-1);
+    let commit = super::members::commit_of(group, topic, offset);
     assert_eq!(broker.connect().ask(&commit, 8).expect("an answer").topics[0].partitions[0].error_code, 0);
 }
 
@@ -34,9 +33,7 @@ fn parsed(body: &str) -> Value {
 
 /// What the node says of a group.
 fn windows(broker: &Broker, group: &m::GroupId) -> Vec<Value> {
-    let (code, body) = broker.page(&format!("/v1/groups/retention?group={}", group.0.as_str())).expect("ours");
-    assert_eq!(code, 200, "{body}");
-    parsed(&body)["windows"].as_array().expect("a list").clone()
+    broker.json(&format!("/v1/groups/retention?group={}", group.as_str()))["windows"].as_array().unwrap().clone()
 }
 
 /// What it says of its one committed offset.
@@ -111,12 +108,12 @@ fn a_groups_retention_window_in_bytes_shrinks_as_its_topic_grows() {
     assert_eq!(window(&broker, &group)["seconds_left"], Value::Null);
     let mut client = broker.connect();
     for more in [2, 3] {
-        assert_eq!(produce(&mut client, &topic, vec![(0, large(now_ms()))], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, large(now_ms())).error_code, 0);
         until("one more is", || window(&broker, &group)["bytes_left"] == bytes(more));
     }
     assert_eq!(metric(&broker, "katomic_group_retention_bytes", &group, &topic), bytes(3) as f64);
     assert_eq!(earliest(&mut client, &topic), 0);
-    assert_eq!(produce(&mut client, &topic, vec![(0, large(now_ms()))], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, large(now_ms())).error_code, 0);
     until("the first segment goes", || earliest(&mut client, &topic) == 3);
     assert_eq!(window(&broker, &group)["lost_records"], 1);
     // What is kept from now on is the operator's word, at once.
@@ -174,7 +171,7 @@ fn only_the_leader_reports_retention_windows_and_followers_name_the_leader() {
     }
     cluster::commit(&cluster, &group, &topic, 1);
     let path = format!("/v1/groups/retention?group={}", group.0.as_str());
-    let ask = |cluster: &Cluster, node: usize| page_of(&cluster.admin[node - 1], &path).expect("it runs");
+    let ask = |cluster: &Cluster, node: usize| page_of(&cluster.node(node).admin, &path).expect("it runs");
     // The leader reports the windows, and every other running node names the leader.
     let told_by = |cluster: &Cluster, running: &[usize]| {
         let answers: Vec<_> = running.iter().map(|node| (*node, ask(cluster, *node))).collect();
@@ -202,7 +199,7 @@ fn only_the_leader_reports_retention_windows_and_followers_name_the_leader() {
     let leader = cluster.while_led(|leader| {
         tells(&cluster, &[1, 2, 3], leader);
         for node in 1..=3 {
-            let (_, page) = page_of(&cluster.admin[node - 1], "/metrics").expect("it runs");
+            let (_, page) = page_of(&cluster.node(node).admin, "/metrics").expect("it runs");
             assert_eq!(page.contains(&series), node == leader, "node {node}");
             assert_eq!(page.contains("katomic_group_lost_records"), node == leader, "node {node}");
             // Only the leader reports lag, so a sum over all nodes counts each group once.
@@ -223,7 +220,7 @@ fn deleted_groups_deleted_topics_and_client_ids_have_no_metric_series() {
     let mut client = broker.connect().named("one-of-thousands");
     let (topic, group) = (broker.topic(2), m::GroupId(fresh("a \"group\" of")));
     let records = super::client::batch(super::client::NOBODY, -1, &["a", "b", "c"]);
-    assert_eq!(produce(&mut client, &topic, vec![(0, records)], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, records).error_code, 0);
     commit(&broker, &group, &topic, 1);
     let page = || broker.page("/metrics").expect("ours").1;
     let written = group.0.replace('"', "\\\"");
@@ -242,8 +239,7 @@ fn deleted_groups_deleted_topics_and_client_ids_have_no_metric_series() {
     let delete = m::DeleteGroupsRequest::default().with_groups_names(vec![group]);
     assert_eq!(client.ask(&delete, 2).expect("an answer").results[0].error_code, 0);
     assert!(!page().contains(&written), "the group is gone");
-    let delete = m::DeleteTopicsRequest::default().with_topic_names(vec![topic.clone()]).with_timeout_ms(10_000);
-    assert_eq!(client.ask(&delete, 5).expect("an answer").responses[0].error_code, 0);
+    assert_eq!(client.delete_topic(&topic), 0);
     assert!(!page().contains(&*topic.0), "the topic is gone");
 }
 

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use uuid::Uuid;
 
-use super::client::{Broker, Client, NOBODY, batch, records_of, until};
+use super::client::{Client, NOBODY, batch, records_of};
 use super::fetching::request;
+use super::harness::{Broker, Cluster, Node, chosen_binary, katomic, until};
 use super::producing::produce;
+use super::requests::new_topic;
 
 const NOT_FOUND: i16 = 70;
 const WRONG_EPOCH: i16 = 71;
@@ -229,14 +230,10 @@ fn a_fetch_session_reports_a_deleted_topic_and_follows_its_recreation_only_by_na
         let topic = broker.topic(1);
         write(&mut client, &topic, 0, "a");
         let mut session = Session::begin(&broker, &mut client, &topic, version, &[0]);
-        let delete = m::DeleteTopicsRequest::default().with_topic_names(vec![topic.clone()]).with_timeout_ms(10_000);
-        assert_eq!(client.ask(&delete, 5).expect("an answer").responses[0].error_code, 0);
+        assert_eq!(client.delete_topic(&topic), 0);
         let mut code = |client: &mut Client| session.next(client, &[], &[]).first().map_or(0, |part| part.1);
         until("the topic is gone", || code(&mut client) == gone);
-        let create =
-            CreatableTopic::default().with_name(topic.clone()).with_num_partitions(1).with_replication_factor(1);
-        let create = m::CreateTopicsRequest::default().with_topics(vec![create]).with_timeout_ms(10_000);
-        assert_eq!(client.ask(&create, 7).expect("an answer").topics[0].error_code, 0);
+        assert_eq!(client.create_topic(new_topic(&topic, 1)), 0);
         until("another has its name", || code(&mut client) == replaced);
         write(&mut client, &topic, 0, "b");
         let expected = if replaced == 0 { (0, 0, 1) } else { (0, replaced, 0) };
@@ -246,11 +243,8 @@ fn a_fetch_session_reports_a_deleted_topic_and_follows_its_recreation_only_by_na
 
 #[test]
 fn a_restart_drops_all_fetch_sessions_and_a_full_session_cache_creates_none() {
-    let mut broker = Broker::start_with(&["max.incremental.fetch.session.cache.slots=2"]);
-    if broker.data_dir().is_none() {
-        // An external broker cannot be restarted, and all tests share its session cache.
-        return;
-    }
+    // An external broker cannot be restarted, and all tests share its session cache.
+    let Some(mut broker) = Broker::own(&["max.incremental.fetch.session.cache.slots=2"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let begin = |client: &mut Client| Session::begin(&broker, client, &topic, 12, &[0]);
     let [first, mut second] = [begin(&mut client), begin(&mut client)];
@@ -277,11 +271,8 @@ fn an_idle_fetch_session_hears_of_a_moved_log_start() {
 
 #[test]
 fn an_idle_fetch_session_hears_of_a_revoked_acl_and_of_its_return() {
-    let broker =
-        Broker::start_with(&["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"]);
-    if broker.admin().is_none() {
-        return;
-    }
+    let settings = ["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.found=true"];
+    let Some(broker) = Broker::own(&settings) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &[0]);
     for (principal, error) in [("User:other", E::TopicAuthorizationFailed.code()), ("User:ANONYMOUS", 0)] {
@@ -297,7 +288,7 @@ fn an_idle_fetch_session_hears_of_a_revoked_acl_and_of_its_return() {
 
 #[test]
 fn an_idle_fetch_session_hears_that_its_node_no_longer_leads() {
-    let Some(mut cluster) = super::cluster::Cluster::start(&[]) else { return };
+    let Some(mut cluster) = Cluster::start(&[]) else { return };
     let (leader, mut session, mut client) = cluster.while_led(|leader| {
         let (topic, mut client) = (cluster.topic_by(leader), cluster.connect(leader).unwrap());
         let mut session = Session { topic, topic_id: Uuid::nil(), version: 12, id: 0, epoch: 0 };
@@ -311,10 +302,7 @@ fn an_idle_fetch_session_hears_that_its_node_no_longer_leads() {
 
 #[test]
 fn a_waiting_fetch_session_gets_an_entry_in_all_its_idle_partitions_at_once() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let (topic, all) = (broker.topic(70), Vec::from_iter(0..70));
     let (mut client, mut writer) = (broker.connect(), broker.connect());
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &all);
@@ -331,8 +319,7 @@ fn a_waiting_fetch_session_gets_an_entry_in_all_its_idle_partitions_at_once() {
 #[ignore = "measures memory; scripts/test.sh --extended runs it on a release build"]
 fn a_million_watched_partitions_are_woken_at_once_in_under_200_mib() {
     for has_sessions in [true, false] {
-        let program = std::env::var("KATOMIC_BIN").unwrap_or(env!("CARGO_BIN_EXE_katomic").to_owned());
-        let broker = Broker::start_by(std::process::Command::new(program), &[]);
+        let broker = Node::of(katomic("serve").binary(&chosen_binary())).start();
         let (topic, all) = (broker.topic(2_000), Vec::from_iter(0..2_000));
         let (before, full) = (broker.resident_bytes().unwrap(), Vec::from_iter(all.iter().map(|at| (*at, 0))));
         let mut clients = Vec::from_iter((0..500).map(|_| broker.connect()));

@@ -3,12 +3,10 @@
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 
-use super::client::{Broker, batch, fresh};
+use super::client::batch;
 use super::fetching::read_all;
+use super::harness::Broker;
 use super::transactions::{Producer, transactional_id};
 
 /// Returns a producer whose open transaction has one record and a group, and the request that commits its offset.
@@ -20,30 +18,15 @@ fn with_group_added(
     let mut producer = Producer::new(broker, software, &transactional_id());
     assert_eq!(producer.add(&[topic], 3), [0]);
     assert_eq!(producer.produce(topic, batch(producer.writer, 0, &[software]), 11).0, 0);
-    let add = m::AddOffsetsToTxnRequest::default()
-        .with_transactional_id(producer.id.clone())
-        .with_producer_id(m::ProducerId(producer.writer.id))
-        .with_producer_epoch(producer.writer.epoch)
-        .with_group_id(m::GroupId(fresh("group")));
-    assert_eq!(producer.client.ask(&add, 3).expect("an answer").error_code, 0);
-    let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(1);
-    let offsets = TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![offset]);
-    let commit = m::TxnOffsetCommitRequest::default()
-        .with_transactional_id(add.transactional_id)
-        .with_group_id(add.group_id)
-        .with_producer_id(add.producer_id)
-        .with_producer_epoch(add.producer_epoch)
-        .with_generation_id(-1)
-        .with_topics(vec![offsets]);
+    let group = super::members::group();
+    producer.add_group(&group);
+    let commit = producer.offset_of(&group, topic, 1);
     (producer, commit)
 }
 
 #[test]
 fn only_a_stuck_librdkafka_producer_is_disconnected_and_its_transaction_still_commits() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return;
-    }
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let topic = broker.topic(1);
     let (mut java, _) = with_group_added(&broker, "apache-kafka-java", &topic);
     let (mut aborted, _) = with_group_added(&broker, "librdkafka", &topic);

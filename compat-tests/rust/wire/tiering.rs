@@ -7,16 +7,14 @@ use kafka_protocol::messages as m;
 use kafka_protocol::records::Compression;
 
 use super::changing::{SET, change};
-use super::client::{Broker, Client, NOBODY, batch_of, now_ms, port, records_of, until};
+use super::client::{Client, NOBODY, batch_of, now_ms, records_of};
+use super::harness::http::asked;
+use super::harness::{Broker, Node, port, until};
 use super::offsets::list;
-use super::producing::produce;
-use super::settings::{BROKER, TOPIC, described, is_foreign};
+use super::requests::{BROKER, EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TOPIC, config_resource};
+use super::settings::described;
 
 const TIERING: [&str; 2] = ["remote.log.storage.system.enable=true", "katomic.checkpoint.interval.ms=200"];
-
-const EARLIEST: i64 = -2;
-const EARLIEST_LOCAL: i64 = -4;
-const LATEST_TIERED: i64 = -5;
 
 /// The number of records in a filled topic. Each is a segment, and the last one is active.
 const COUNT: i64 = 6;
@@ -31,7 +29,7 @@ fn filled(broker: &Broker, configs: &[(&str, &str)], first_ms: i64) -> m::TopicN
     let mut client = broker.connect();
     for offset in 0..COUNT {
         let batch = batch_of(NOBODY, -1, &[&value(offset)], Compression::None, first_ms + 1_000 * offset);
-        assert_eq!(produce(&mut client, &topic, vec![(0, batch)], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, batch).error_code, 0);
     }
     topic
 }
@@ -42,15 +40,10 @@ fn offset(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> i64 {
     offset
 }
 
-fn local_segments(broker: &Broker, topic: &m::TopicName) -> usize {
-    let files = std::fs::read_dir(broker.data_dir().unwrap().join(format!("topics/{}-0", topic.as_str()))).unwrap();
-    files.filter(|file| file.as_ref().unwrap().path().extension().is_some_and(|end| end == "log")).count()
-}
-
 fn await_eviction(broker: &Broker, topic: &m::TopicName) {
     let mut client = broker.connect();
     until("only the active segment is local", || {
-        offset(&mut client, topic, EARLIEST_LOCAL) == COUNT - 1 && local_segments(broker, topic) == 1
+        offset(&mut client, topic, EARLIEST_LOCAL) == COUNT - 1 && broker.segment_sizes(topic).len() == 1
     });
 }
 
@@ -60,7 +53,7 @@ fn assert_whole(broker: &Broker, topic: &m::TopicName, first_ms: i64) {
     // A fetch is empty while its records are being downloaded.
     until("every record is read", || {
         let request = super::fetching::request(topic, &[(0, all.len() as i64)]);
-        let part = client.ask(&request, 11).unwrap().responses.remove(0).partitions.remove(0);
+        let part = client.fetch(&request, 11);
         assert_eq!((part.error_code, part.log_start_offset), (0, 0));
         all.extend(records_of(part.records.unwrap_or_default()));
         all.len() as i64 >= COUNT
@@ -79,10 +72,8 @@ fn set(broker: &Broker, topic: &m::TopicName, name: &str, value: &str) -> i16 {
 
 #[test]
 fn a_tiered_topic_is_read_whole_after_eviction_and_a_restart() {
-    if is_foreign() {
-        return;
-    }
-    let (mut broker, first_ms) = (Broker::start_with(&TIERING), now_ms() - 60_000);
+    let Some(mut broker) = Broker::own(&TIERING) else { return };
+    let first_ms = now_ms() - 60_000;
     let by_kafka = filled(&broker, &[("remote.storage.enable", "true"), ("local.retention.bytes", "1")], first_ms);
     let by_redpanda = [("redpanda.storage.mode", "tiered"), ("retention.local.target.bytes", "1")];
     let by_redpanda = filled(&broker, &by_redpanda, first_ms);
@@ -110,14 +101,11 @@ fn a_tiered_topic_is_read_whole_after_eviction_and_a_restart() {
 
 #[test]
 fn a_node_with_tiering_turned_off_still_reads_its_store_and_reports_one_that_is_gone() {
-    if is_foreign() {
-        return;
-    }
     let (file, first_ms) = (tempfile::NamedTempFile::new().unwrap(), now_ms() - 60_000);
     let on = "[set]\ncloud_storage_enabled = true\ncloud_storage_enable_remote_write = true\n\
               retention_local_target_bytes_default = 1\nkatomic.checkpoint.interval.ms = 200";
     std::fs::write(&file, on).unwrap();
-    let mut broker = Broker::start_with_file(file.path());
+    let Some(mut broker) = Node::serve().config(file.path()).start_own() else { return };
     let topic = filled(&broker, &[], first_ms);
     await_eviction(&broker, &topic);
     std::fs::write(&file, "").unwrap();
@@ -140,10 +128,7 @@ fn a_node_with_tiering_turned_off_still_reads_its_store_and_reports_one_that_is_
 
 #[test]
 fn settings_that_contradict_tiering_are_refused() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start_with(&TIERING);
+    let Some(broker) = Broker::own(&TIERING) else { return };
     let tiered = broker.topic_with(1, &[("remote.storage.enable", "true"), ("retention.ms", "1h")]);
     let compacted = broker.topic_with(1, &[("cleanup.policy", "compact")]);
     for (topic, name, value) in [
@@ -163,10 +148,8 @@ fn settings_that_contradict_tiering_are_refused() {
 
 #[test]
 fn without_a_store_nothing_is_tiered_and_no_archive_entry_is_written() {
-    if is_foreign() {
-        return;
-    }
-    let (broker, first_ms) = (Broker::start(), now_ms() - 60_000);
+    let Some(broker) = Broker::own(&[]) else { return };
+    let first_ms = now_ms() - 60_000;
     let topic = filled(&broker, &[("redpanda.remote.write", "true"), ("retention.local.target.bytes", "1")], first_ms);
     assert!(broker.log().contains("asks for tiered storage, which is off"), "{}", broker.log());
     assert_eq!(set(&broker, &topic, "remote.storage.enable", "true"), E::InvalidConfig.code());
@@ -184,9 +167,6 @@ fn without_a_store_nothing_is_tiered_and_no_archive_entry_is_written() {
 
 #[test]
 fn the_secret_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
-    if is_foreign() {
-        return;
-    }
     let file = tempfile::NamedTempFile::new().unwrap();
     // Nothing listens at the endpoint.
     let settings = format!(
@@ -196,12 +176,9 @@ fn the_secret_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
         port()
     );
     std::fs::write(&file, format!("{settings}'hunter2'")).unwrap();
-    let broker = Broker::start_with_file(file.path());
+    let Some(broker) = Node::serve().config(file.path()).start_own() else { return };
     let (mut client, admin) = (broker.connect(), broker.admin().unwrap());
-    let resource = m::describe_configs_request::DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name("0".into())
-        .with_configuration_keys(None);
+    let resource = config_resource(BROKER, "0");
     let request = m::DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
     let configs = client.ask(&request, 4).unwrap().results.remove(0).configs;
     let secret = configs.iter().find(|config| config.name.as_str() == "katomic.store.secret.key").unwrap();
@@ -215,7 +192,7 @@ fn the_secret_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
     }
     for (secret, expected) in [("'hunter2-new'", "the store's keys"), ("hunter2-unquoted", "at line 8")] {
         std::fs::write(&file, format!("{settings}{secret}")).unwrap();
-        let body = super::client::asked(admin, "POST", "/v1/config/reload").unwrap().1;
+        let body = asked(admin, "POST", "/v1/config/reload").unwrap().1;
         assert!(body.contains(expected), "{body}");
         shown += &body;
     }
@@ -231,10 +208,7 @@ fn the_secret_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
 
 #[test]
 fn no_record_expires_while_retention_is_paused() {
-    if is_foreign() {
-        return;
-    }
-    let mut broker = Broker::start_with(&["log.retention.check.interval.ms=20"]);
+    let Some(mut broker) = Broker::own(&["log.retention.check.interval.ms=20"]) else { return };
     let pause = |broker: &Broker, value| {
         assert_eq!(change(&mut broker.connect(), BROKER, "", &[("katomic.retention.paused", SET, Some(value))], 1), 0);
     };

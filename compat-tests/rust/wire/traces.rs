@@ -4,20 +4,20 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::protocol::StrBytes;
-use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
+use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 
-use super::client::{Broker, NOBODY, batch, port, until};
+use super::client::{NOBODY, batch, encode};
+use super::harness::{Broker, Node, found, port, until};
 use super::producing::produce;
 use super::transactions::{Producer, transactional_id};
 
@@ -42,20 +42,27 @@ impl Collector {
 
     /// The spans of the request that is found by this, itself first; waits for them.
     fn trace(&self, what: &str, is_it: impl Fn(&Span) -> bool) -> Vec<Span> {
-        let mut found = Vec::new();
-        until(what, || {
+        let found = found(what, || {
             let taken = self.taken.lock().unwrap();
             let spans = taken.iter().flat_map(|taken| &taken.resource_spans).flat_map(|of| &of.scope_spans);
             let spans: Vec<&Span> = spans.flat_map(|of| &of.spans).collect();
-            let Some(root) = spans.iter().find(|span| span.parent_span_id.is_empty() && is_it(span)) else {
-                return false;
-            };
-            found = spans.iter().filter(|span| span.trace_id == root.trace_id).map(|span| (*span).clone()).collect();
-            true
+            let root = spans.iter().find(|span| span.parent_span_id.is_empty() && is_it(span))?;
+            let of_trace = spans.iter().filter(|span| span.trace_id == root.trace_id);
+            Some(of_trace.copied().cloned().collect::<Vec<_>>())
         });
         assert!(found[0].parent_span_id.is_empty(), "the request comes first: {found:?}");
         found
     }
+}
+
+/// Starts a node that traces this share of its requests, and all that take over a millisecond.
+fn start_traced(collector: &str, share: &str) -> Option<Broker> {
+    Node::serve()
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{collector}"))
+        .env("OTEL_SERVICE_NAME", "wire")
+        .env("OTEL_TRACES_SAMPLER_ARG", share)
+        .settings(&["katomic.slow.request.ms=1"])
+        .start_own()
 }
 
 /// One POST, answered.
@@ -122,19 +129,17 @@ fn with_traceparent(batch: Bytes, compression: Compression) -> Bytes {
     let mut records = RecordBatchDecoder::decode_all(&mut batch.clone()).unwrap().remove(0).records;
     let parent = Bytes::from_static(b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
     records[0].headers.insert(StrBytes::from_static_str("traceparent"), Some(parent));
-    let mut out = BytesMut::new();
-    RecordBatchEncoder::encode(&mut out, &records, &RecordEncodeOptions { version: 2, compression }).unwrap();
-    out.freeze()
+    encode(records, compression)
 }
 
 #[test]
 fn traces_of_produce_and_end_txn_have_a_span_for_each_processing_phase() {
     let collector = Collector::start();
-    let Some(broker) = Broker::start_traced(&collector.addr, "1") else { return };
+    let Some(broker) = start_traced(&collector.addr, "1") else { return };
     let topic = broker.topic(1);
     let mut client = broker.connect().named("orders");
     let records = with_traceparent(batch(NOBODY, -1, &["a", "b"]), Compression::Zstd);
-    assert_eq!(produce(&mut client, &topic, vec![(0, records)], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, records).error_code, 0);
     let spans = collector.trace("the produce", |span| span.name == "Produce");
     assert_stages(&spans);
     let attributes = &spans[0].attributes;
@@ -169,16 +174,13 @@ fn traces_of_produce_and_end_txn_have_a_span_for_each_processing_phase() {
 #[test]
 fn trace_export_sends_headers_and_attributes_and_retries_only_transient_errors() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut node = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    node.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", listener.local_addr().unwrap()))
+    let node = Node::serve()
+        .env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", listener.local_addr().unwrap()))
         .env("OTEL_TRACES_SAMPLER_ARG", "1")
         .env("OTEL_EXPORTER_OTLP_HEADERS", "api-key=secret%20key")
         .env("OTEL_RESOURCE_ATTRIBUTES", "service.name=orders,zone=a%2Cb")
         .env("KATOMIC_LOG", "trace,openraft=error");
-    let broker = Broker::start_by(node, &[]);
-    if broker.admin().is_none() {
-        return;
-    }
+    let Some(broker) = node.start_own() else { return };
     let (sender, posts) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let statuses = ["429 Too Many\r\nRetry-After: 1", "503 Unavailable", "200 OK", "400 Bad Request", "200 OK"];
@@ -206,10 +208,10 @@ fn trace_export_sends_headers_and_attributes_and_retries_only_transient_errors()
 #[test]
 fn a_trace_records_the_error_returned_to_the_client() {
     let collector = Collector::start();
-    let Some(broker) = Broker::start_traced(&collector.addr, "1") else { return };
+    let Some(broker) = start_traced(&collector.addr, "1") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(produce(&mut client, &topic, vec![(7, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 3);
-    assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);
+    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
     let id = |span: &Span| told(&span.attributes, "kafka.correlation_id");
     let refused = collector.trace("the refused one", |span| span.name == "Produce" && id(span) == "1").remove(0);
     assert_eq!(told(&refused.attributes, "error.type"), "UnknownTopicOrPartition");
@@ -222,12 +224,12 @@ fn a_trace_records_the_error_returned_to_the_client() {
 #[test]
 fn a_slow_request_is_traced_even_if_not_sampled() {
     let collector = Collector::start();
-    let Some(broker) = Broker::start_traced(&collector.addr, "0") else { return };
+    let Some(broker) = start_traced(&collector.addr, "0") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     // The slow-request threshold is 1 ms, which a large batch and its fsync eventually exceed.
     let value = "x".repeat(900_000);
     until("a produce took longer than a millisecond and was traced", || {
-        assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &[&value]))], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &[&value])).error_code, 0);
         !collector.taken.lock().unwrap().is_empty()
     });
     let root = collector.trace("a slow one", |_| true).remove(0);
@@ -236,14 +238,13 @@ fn a_slow_request_is_traced_even_if_not_sampled() {
 
 #[test]
 fn an_unreachable_collector_is_logged_and_counted_without_failing_requests() {
-    let Some(broker) = Broker::start_traced(&port(), "1") else { return };
+    let Some(broker) = start_traced(&port(), "1") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let dropped = "katomic_traces_dropped_total{reason=\"not_taken\"}";
     until("traces were dropped", || {
-        assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 0);
+        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
         broker.metric(dropped).is_some_and(|dropped| dropped > 0.0)
     });
     assert_eq!(broker.metric("katomic_traces_sent_total"), Some(0.0));
-    let log = broker.data_dir().expect("it is ours").with_file_name("log");
-    until("the log tells", || std::fs::read_to_string(&log).unwrap().contains("traces cannot be sent"));
+    until("the log tells", || broker.log().contains("traces cannot be sent"));
 }

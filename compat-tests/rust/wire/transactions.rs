@@ -8,9 +8,11 @@ use kafka_protocol::messages::txn_offset_commit_request::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Broker, Client, Writer, batch, fresh, until};
+use super::client::{Client, Writer, batch, fresh};
 use super::fetching::read_all;
+use super::harness::{Broker, found};
 use super::producing;
+use super::requests::init_of;
 
 pub struct Producer {
     pub client: Client,
@@ -24,7 +26,7 @@ impl Producer {
     }
 
     pub fn over(mut client: Client, id: &m::TransactionalId) -> Self {
-        let pair = init(&mut client, id, 4);
+        let pair = unless_busy(|| client.ask(&init_of(id, 60_000), 4).expect("an answer"), |pair| pair.error_code);
         assert_eq!(pair.error_code, 0);
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
         Self { client, id: id.clone(), writer }
@@ -64,6 +66,19 @@ impl Producer {
         )
     }
 
+    pub fn add_group(&mut self, group: &m::GroupId) {
+        let request = m::AddOffsetsToTxnRequest::default()
+            .with_transactional_id(self.id.clone())
+            .with_producer_id(m::ProducerId(self.writer.id))
+            .with_producer_epoch(self.writer.epoch)
+            .with_group_id(group.clone());
+        assert_eq!(self.client.ask(&request, 3).expect("an answer").error_code, 0);
+    }
+
+    pub fn offset_of(&self, group: &m::GroupId, topic: &m::TopicName, offset: i64) -> m::TxnOffsetCommitRequest {
+        txn_commit_of(&self.id, (self.writer.id, self.writer.epoch), group, topic, offset)
+    }
+
     /// The code of the first offset.
     pub fn commit_offsets(&mut self, request: &m::TxnOffsetCommitRequest, version: i16) -> i16 {
         let ask = || self.client.ask(request, version).expect("an answer").topics[0].partitions[0].error_code;
@@ -83,24 +98,25 @@ impl Producer {
 
 /// Asks again after CONCURRENT_TRANSACTIONS: Kafka answers EndTxn before the transaction is over.
 fn unless_busy<A>(mut ask: impl FnMut() -> A, code: impl Fn(&A) -> i16) -> A {
-    let mut answer = ask();
-    until("the earlier transaction is over", || {
-        let busy = code(&answer) == 51;
-        if busy {
-            answer = ask();
-        }
-        !busy
-    });
-    answer
+    found("the earlier transaction is over", || Some(ask()).filter(|answer| code(answer) != 51))
 }
 
-fn init(client: &mut Client, id: &m::TransactionalId, version: i16) -> m::InitProducerIdResponse {
-    let request = m::InitProducerIdRequest::default()
-        .with_transactional_id(Some(id.clone()))
-        .with_transaction_timeout_ms(60_000)
-        .with_producer_id(m::ProducerId(-1))
-        .with_producer_epoch(-1);
-    unless_busy(|| client.ask(&request, version).expect("an answer"), |pair| pair.error_code)
+/// Returns the request that stages an offset of the first partition, on behalf of no member.
+pub fn txn_commit_of(
+    id: &m::TransactionalId,
+    (producer_id, epoch): (i64, i16),
+    group: &m::GroupId,
+    topic: &m::TopicName,
+    offset: i64,
+) -> m::TxnOffsetCommitRequest {
+    let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part]);
+    m::TxnOffsetCommitRequest::default()
+        .with_transactional_id(id.clone())
+        .with_producer_id(producer_id.into())
+        .with_producer_epoch(epoch)
+        .with_group_id(group.clone())
+        .with_topics(vec![topic])
 }
 
 pub fn transactional_id() -> m::TransactionalId {
@@ -171,10 +187,8 @@ fn streams_and_mirror_maker_get_real_offsets_before_the_commit() {
 
 #[test]
 fn a_transactional_produce_returns_a_negative_base_offset_before_the_commit() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return; // Kafka writes it at once
-    }
+    // Kafka writes it at once.
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let topic = broker.topic(1);
     for (software, expected) in [("apache-kafka-java", -1), ("kgo", -1), ("librdkafka", -3), ("wire", -3)] {
         let mut producer = Producer::new(&broker, software, &transactional_id());
@@ -274,19 +288,8 @@ fn txn_offset_commit_refuses_only_the_partitions_of_unknown_topics() {
         TxnOffsetCommitRequestTopic::default().with_name(name.clone()).with_partitions(vec![part])
     });
     let group = m::GroupId(fresh("group"));
-    let add = m::AddOffsetsToTxnRequest::default()
-        .with_transactional_id(producer.id.clone())
-        .with_producer_id(m::ProducerId(producer.writer.id))
-        .with_producer_epoch(producer.writer.epoch)
-        .with_group_id(group.clone());
-    assert_eq!(producer.client.ask(&add, 3).expect("an answer").error_code, 0);
-    let request = m::TxnOffsetCommitRequest::default()
-        .with_transactional_id(producer.id.clone())
-        .with_group_id(group)
-        .with_producer_id(m::ProducerId(producer.writer.id))
-        .with_producer_epoch(producer.writer.epoch)
-        .with_generation_id(-1)
-        .with_topics(topics.to_vec());
+    producer.add_group(&group);
+    let request = producer.offset_of(&group, &topic, 3).with_topics(topics.to_vec());
     let response = producer.client.ask(&request, 3).expect("an answer");
     let code = |name: &m::TopicName| {
         let found = response.topics.iter().find(|topic| topic.name == *name);

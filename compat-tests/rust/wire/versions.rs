@@ -2,9 +2,10 @@
 
 use bytes::{Buf, BufMut, BytesMut};
 use kafka_protocol::messages::ApiVersionsRequest;
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::Decodable;
 
-use super::client::Broker;
+use super::client::hello;
+use super::harness::Broker;
 
 #[test]
 fn a_too_new_api_versions_request_gets_unsupported_version_and_the_api_list_in_v0() {
@@ -31,12 +32,7 @@ fn every_version_of_api_versions_lists_the_same_apis() {
     let mut client = broker.connect();
     let mut lists = Vec::new();
     for version in 0..=4 {
-        let mut request = ApiVersionsRequest::default();
-        if version >= 3 {
-            request = request
-                .with_client_software_name(StrBytes::from_static_str("wire"))
-                .with_client_software_version(StrBytes::from_static_str("1"));
-        }
+        let request = if version >= 3 { hello("wire") } else { ApiVersionsRequest::default() };
         let response = client.ask(&request, version).expect("an answer");
         assert_eq!(response.error_code, 0);
         if version >= 3 {
@@ -59,14 +55,8 @@ fn every_version_of_api_versions_lists_the_same_apis() {
 #[test]
 fn api_versions_advertises_the_configured_transaction_version() {
     for (chosen, told) in [("transaction.version=1", Some(1)), ("transaction.version=0", None)] {
-        let broker = Broker::start_with(&[chosen]);
-        if broker.data_dir().is_none() {
-            return; // a broker that runs has chosen already
-        }
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str("wire"))
-            .with_client_software_version(StrBytes::from_static_str("1"));
-        let response = broker.connect().ask(&request, 4).expect("an answer");
+        let Some(broker) = Broker::own(&[chosen]) else { return };
+        let response = broker.connect().ask(&hello("wire"), 4).expect("an answer");
         let finalized = response.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
         assert_eq!(finalized.map(|feature| feature.max_version_level), told, "{chosen}");
     }
@@ -76,20 +66,15 @@ fn api_versions_advertises_the_configured_transaction_version() {
 fn api_versions_with_an_invalid_client_software_name_gets_invalid_request() {
     let broker = Broker::start();
     for name in ["", "-x", "a b", "naïve"] {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_string(name.into()))
-            .with_client_software_version(StrBytes::from_static_str("1"));
-        let response = broker.connect().ask(&request, 3).expect("an answer");
+        let response = broker.connect().ask(&hello(name), 3).expect("an answer");
         assert_eq!(response.error_code, 42, "{name:?}");
     }
 }
 
 #[test]
 fn produce_before_version_3_gets_unsupported_version() {
-    let broker = Broker::start();
-    if broker.is_kafka() {
-        return; // Kafka 4 closes the connection
-    }
+    // Kafka 4 closes the connection.
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
     for version in 0..=2i16 {
         let mut body = BytesMut::new();
         body.put_i16(1);

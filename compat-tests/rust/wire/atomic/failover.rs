@@ -1,33 +1,15 @@
 //! Receipts and conditions on three nodes, and across the loss of a leader or of the whole cluster.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use super::*;
-use crate::client::{page_of, until};
-use crate::cluster::Cluster;
 
 /// Repeats a request with a key, as a client must, until it is decided.
 fn decided(addresses: &[String], key: &str, body: &Value) -> Reply {
-    let (mut reply, mut nodes) = (None, addresses.iter().cycle());
-    until("the request is decided", || {
-        reply = post(nodes.next().unwrap(), &[&format!("Idempotency-Key: {key}")], &body.to_string());
-        reply.as_ref().is_some_and(|reply| ![503, 504].contains(&reply.status))
-    });
-    reply.unwrap()
-}
-
-/// Runs `katomic` until it succeeds, and returns its output.
-fn katomic(bootstrap: &str, words: &str) -> String {
-    let mut output = String::new();
-    until(words, || {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        let result = command.args(words.split(' ')).env("KATOMIC_BOOTSTRAP", bootstrap).output().unwrap();
-        output = String::from_utf8(result.stdout).unwrap();
-        result.status.success()
-    });
-    output
+    let (header, mut nodes) = (format!("Idempotency-Key: {key}"), addresses.iter().cycle());
+    found("the request is decided", || {
+        post(nodes.next().unwrap(), &[&header], &body.to_string()).filter(|reply| ![503, 504].contains(&reply.status))
+    })
 }
 
 #[test]
@@ -35,23 +17,24 @@ fn an_atomic_write_sent_nine_times_to_three_nodes_is_stored_once_also_after_fail
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let topic = cluster.topic_by(1).to_string();
     let body = json!({ "records": [{ "topic": topic, "value": "once" }] });
+    let http = cluster.http_addresses();
     let replies: Vec<Value> = std::thread::scope(|scope| {
-        let (http, body) = (&cluster.http, &body);
+        let (http, body) = (&http, &body);
         let copies: Vec<_> = (0..9).map(|at| scope.spawn(move || decided(&http[at % 3..][..1], "k", body))).collect();
         copies.into_iter().map(|copy| copy.join().unwrap().ok()).collect()
     });
     assert!(replies.iter().all(|reply| *reply == replies[0]), "{replies:?}");
     cluster.kill(cluster.await_leader());
-    let again = decided(&cluster.http, "k", &body);
+    let again = decided(&http, "k", &body);
     assert!(again.is_replayed() && again.ok() == replies[0]);
-    assert_eq!(decided(&cluster.http, "another", &body).ok()["records"][0]["offset"], 1);
+    assert_eq!(decided(&http, "another", &body).ok()["records"][0]["offset"], 1);
 }
 
 #[test]
 fn racing_conditional_atomic_writes_store_each_output_once_across_a_leader_kill() {
     const INPUTS: i64 = 150;
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
-    let (topic, http) = (cluster.topic_by(1).to_string(), cluster.http.clone());
+    let (topic, http) = (cluster.topic_by(1).to_string(), cluster.http_addresses());
     let work = |worker: usize| {
         let (mut nodes, mut committed) = (http.clone(), -1);
         nodes.rotate_left(worker);
@@ -77,20 +60,21 @@ fn racing_conditional_atomic_writes_store_each_output_once_across_a_leader_kill(
         cluster.kill(cluster.await_leader());
     });
     let expected: String = (0..INPUTS).map(|input| format!("{input}\n")).collect();
-    assert_eq!(katomic(&cluster.addrs[cluster.await_leader() - 1], &format!("topic consume {topic}")), expected);
+    let leader = cluster.node(cluster.await_leader());
+    assert_eq!(katomic("topic consume").arg(&topic).bootstrap(&leader.kafka).until_ok(), expected);
 }
 
 #[test]
 fn an_atomic_write_retry_gets_its_first_response_after_topic_changes_a_checkpoint_and_a_restore() {
     let store = tempfile::tempdir().unwrap();
     let backup = format!("katomic.store.url={}", store.path().display());
-    let Some(mut node) = Node::start(&[&backup, "katomic.backup.retention.ms=86400000"]) else { return };
+    let Some(mut node) = Endpoint::start(&[&backup, "katomic.backup.retention.ms=86400000"]) else { return };
     let topic = node.topic(3, &[]);
     let records = [Some("a"), Some("b"), Some("c"), Some("d"), None].map(|key| json!({ "topic": topic, "key": key }));
     let body = json!({ "records": records });
     let written = node.post_keyed("k", &body).ok();
     for words in [format!("topic add-partitions {topic} --total 7"), format!("topic delete {topic}")] {
-        katomic(node.broker.addr(), &words);
+        katomic(&words).bootstrap(node.broker.addr()).until_ok();
         assert_eq!(node.post_keyed("k", &body).ok(), written, "{words}");
     }
     node.broker.terminate();
@@ -102,10 +86,10 @@ fn an_atomic_write_retry_gets_its_first_response_after_topic_changes_a_checkpoin
 
     let data = node.broker.data_dir().unwrap();
     let (from, to) = (store.path().display(), data.display());
-    katomic("", &format!("backup verify --from {from}"));
+    katomic(&format!("backup verify --from {from}")).until_ok();
     node.broker.terminate();
     std::fs::remove_dir_all(&data).unwrap();
-    katomic("", &format!("restore --from {from} --data-dir {to}"));
+    katomic(&format!("restore --from {from} --data-dir {to}")).until_ok();
     node.broker.restart();
     assert_eq!(node.post_keyed("k", &body).ok(), written);
 }

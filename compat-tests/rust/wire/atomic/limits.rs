@@ -6,10 +6,9 @@ use kafka_protocol::messages::ProduceRequest;
 use serde_json::json;
 
 use super::*;
-use crate::client::until;
 
 /// Opens a connection, and sends the headers of a body of this size.
-fn announce(node: &Node, bytes: usize) -> TcpStream {
+fn announce(node: &Endpoint, bytes: usize) -> TcpStream {
     let mut stream = TcpStream::connect(&node.http).unwrap();
     let head = format!("POST /v1/atomic HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {bytes}\r\n\r\n");
     stream.write_all(head.as_bytes()).unwrap();
@@ -18,7 +17,7 @@ fn announce(node: &Node, bytes: usize) -> TcpStream {
 
 #[test]
 fn the_http_listener_refuses_browser_writes_and_unknown_routes_with_json_errors() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = json!({ "records": [{ "topic": topic }] }).to_string();
     for (line, headers, status) in [
@@ -38,7 +37,7 @@ fn the_http_listener_refuses_browser_writes_and_unknown_routes_with_json_errors(
 
 #[test]
 fn an_atomic_write_over_a_size_limit_is_refused_and_one_at_the_limit_is_stored() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let too_large = (413, "MESSAGE_TOO_LARGE");
     assert_eq!(Reply::read(announce(&node, (16 << 20) + 1)).unwrap().error(), too_large);
@@ -53,7 +52,7 @@ fn an_atomic_write_over_a_size_limit_is_refused_and_one_at_the_limit_is_stored()
 
 #[test]
 fn stalled_http_uploads_take_bounded_memory_and_delay_no_small_atomic_write() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let body = json!({ "records": [{ "topic": node.topic(1, &[]) }] });
     node.post(&body).ok();
     let (before, megabyte) = (node.broker.resident_bytes().unwrap(), vec![b' '; 1 << 20]);
@@ -75,7 +74,7 @@ fn stalled_http_uploads_take_bounded_memory_and_delay_no_small_atomic_write() {
 
 #[test]
 fn an_http_connection_that_stalls_in_its_headers_is_closed() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let (mut stream, began) = (TcpStream::connect(&node.http).unwrap(), Instant::now());
     stream.write_all(b"POST /v1/atomic HTTP/1.1\r\nHo").unwrap();
     assert!(Reply::read(stream).is_none());
@@ -85,7 +84,7 @@ fn an_http_connection_that_stalls_in_its_headers_is_closed() {
 #[test]
 fn a_kafka_client_that_sends_a_damaged_atomic_request_writes_nothing() {
     const TAG: i32 = 0x4b42;
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let send = |field: &[u8]| {
         let request = ProduceRequest::default().with_acks(-1).with_unknown_tagged_field(TAG, field.to_vec().into());

@@ -6,7 +6,7 @@ use super::*;
 
 #[test]
 fn an_atomic_write_stores_records_and_offsets_in_one_entry_and_lists_them_in_request_order() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let (a, b) = (node.topic(2, &[]), node.topic(1, &[]));
     let record = |topic: &str, partition: i32| json!({ "topic": topic, "partition": partition, "value": "v" });
     let offset = json!({ "group": "g/ü", "topic": b, "partition": 0, "offset": 42, "metadata": "m" });
@@ -24,7 +24,7 @@ fn an_atomic_write_stores_records_and_offsets_in_one_entry_and_lists_them_in_req
 
 #[test]
 fn an_atomic_write_stores_keys_values_and_headers_unchanged() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = r#"{"records": [
         {"topic": "T", "key_base64": "AP8=", "value_json": {"a": 1.50, "b": 123456789012345678901234567890}},
@@ -45,7 +45,7 @@ fn an_atomic_write_stores_keys_values_and_headers_unchanged() {
 
 #[test]
 fn an_atomic_write_partitions_keys_like_java_and_keeps_keyless_records_together() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(10, &[]);
     let keyless = json!({ "topic": topic, "value": "v" });
     let placed = node.post(&json!({ "records": [{ "topic": topic, "key": "foobar" }, keyless, keyless] })).ok();
@@ -56,7 +56,7 @@ fn an_atomic_write_partitions_keys_like_java_and_keeps_keyless_records_together(
 
 #[test]
 fn one_invalid_record_or_offset_fails_the_whole_atomic_write() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let good = node.topic(1, &[]);
     let strict = node.topic(1, &[("cleanup.policy", "compact"), ("max.message.bytes", "1000")]);
     let offset = |topic: &str| json!({ "group": "g", "topic": topic, "partition": 0, "offset": 1 });
@@ -90,7 +90,7 @@ fn one_invalid_record_or_offset_fails_the_whole_atomic_write() {
 
 #[test]
 fn a_failed_atomic_write_condition_returns_the_actual_values_and_keeps_the_idempotency_key_free() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[]);
     let body = |end: i64, expected: i64| {
         json!({
@@ -113,7 +113,7 @@ fn a_failed_atomic_write_condition_returns_the_actual_values_and_keeps_the_idemp
 
 #[test]
 fn an_atomic_write_drops_duplicate_records_and_its_retry_gets_the_same_response() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Endpoint::start(&[]) else { return };
     let topic = node.topic(1, &[("katomic.dedupe.header", "id")]);
     let record = |id: &str| json!({ "topic": topic, "headers": [{ "name": "id", "value": id }] });
     node.post(&json!({ "records": [record("a")] })).ok();
@@ -127,9 +127,7 @@ fn an_atomic_write_drops_duplicate_records_and_its_retry_gets_the_same_response(
 
 #[test]
 fn an_atomic_write_is_durable_even_if_the_fused_prefix_matches_the_http_client_id() {
-    let Some(mut node) = Node::start(&["outbox.fused.enabled=true", "outbox.fused.prefix=http"]) else {
-        return;
-    };
+    let Some(mut node) = Endpoint::start(&["outbox.fused.enabled=true", "outbox.fused.prefix=http"]) else { return };
     let topic = node.topic(1, &[]);
     node.post(&json!({ "records": [{ "topic": topic }] })).ok();
     node.broker.restart();
@@ -138,7 +136,7 @@ fn an_atomic_write_is_durable_even_if_the_fused_prefix_matches_the_http_client_i
 
 #[test]
 fn atomic_writes_are_unavailable_below_feature_level_2() {
-    let Some(node) = Node::start(&["katomic.feature.level.max=1"]) else { return };
+    let Some(node) = Endpoint::start(&["katomic.feature.level.max=1"]) else { return };
     let topic = node.topic(1, &[]);
     send(&node.http, "GET /status/ready", &[], "").unwrap().ok();
     let reply = node.post_keyed("k", &json!({ "records": [{ "topic": topic }] }));

@@ -1,7 +1,7 @@
 //! A backup whose older base has lost its data.
 
-use super::{Rig, files, json_of, katomic};
-use crate::client::until;
+use super::{Rig, cli, files, json_of};
+use crate::harness::until;
 
 const GAPS: &str = "katomic_backup_gaps_total";
 
@@ -32,10 +32,10 @@ fn a_lost_older_base_is_a_gap_that_list_and_topic_restore_pass() {
     let first = range(&rig)["first_index"].as_u64().unwrap();
     assert!(first > whole["first_index"].as_u64().unwrap());
     json_of(&["backup", "verify", "--from", rig.url(), "--to-index", &first.to_string()]);
-    assert!(katomic(&["backup", "list", "--from", rig.url()], "").2.contains("is lost"));
+    assert!(cli(&["backup", "list", "--from", rig.url()]).run().err.contains("is lost"));
 
     rig.broker.restart();
-    let status = || katomic(&["cluster", "status", "--admin-addr", rig.broker.admin().unwrap()], "").1;
+    let status = || cli(&["cluster", "status", "--admin-addr", rig.broker.admin().unwrap()]).run().out;
     until("the status names the loss", || status().contains("1 of the backup's bases"));
     assert_eq!(rig.broker.metric(GAPS), Some(1.0));
     assert!(rig.broker.log().contains("the backup has a gap"));

@@ -2,14 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{Rig, files, json_of, katomic};
+use super::{Rig, cli, files, json_of};
 use crate::client::now_ms;
+use crate::harness::{Node, Output};
 
 /// Runs a restore that must fail, and checks that it names all of `expected` and leaves no node behind.
 fn refused(from: &str, flags: &[&str], expected: &[&str]) {
     let dir = tempfile::tempdir().unwrap();
-    let (is_ok, out, err) =
-        katomic(&[&["restore", "--from", from, "--data-dir", dir.path().to_str().unwrap()], flags].concat(), "");
+    let Output { is_ok, out, err, .. } =
+        cli(&[&["restore", "--from", from, "--data-dir", dir.path().to_str().unwrap()], flags].concat()).run();
     assert!(!is_ok && out.is_empty() && expected.iter().all(|part| err.contains(part)), "{flags:?}: {out}{err}");
     assert!(files(dir.path()).keys().all(|path| path.ends_with("LOCK")), "{flags:?}");
 }
@@ -66,8 +67,8 @@ fn a_failed_restore_names_the_missing_objects_and_the_restorable_range() {
 
     let dir = rig.broker.data_dir().unwrap();
     let before = files(&dir);
-    let (is_ok, _, err) = katomic(&["restore", "--from", url, "--data-dir", dir.to_str().unwrap()], "");
-    assert!(!is_ok && err.contains("is not empty") && files(&dir) == before, "{err}");
+    let err = cli(&["restore", "--from", url, "--data-dir", dir.to_str().unwrap()]).run().failed().err;
+    assert!(err.contains("is not empty") && files(&dir) == before, "{err}");
 }
 
 #[test]
@@ -79,11 +80,10 @@ fn no_node_starts_in_an_unfinished_restore_and_another_restore_replaces_it() {
     std::fs::write(dir.path().join("node.json"), placeholder).unwrap();
     std::fs::create_dir_all(dir.path().join("topics/orders-0")).unwrap();
     std::fs::write(dir.path().join("topics/orders-0/00000000000000000000.log"), "half").unwrap();
-    let any = "127.0.0.1:0";
-    let serve = ["serve", "--kafka-addr", any, "--admin-addr", any, "--rpc-addr", any, "--data-dir", path];
-    let (is_ok, _, err) = katomic(&serve, "");
-    assert!(!is_ok && err.contains("run katomic restore again"), "{err}");
-    let (is_ok, out, err) = katomic(&["restore", "--from", sample, "--data-dir", path, "--download-all"], "");
+    let err = Node::serve().data_dir(path).refusal().err;
+    assert!(err.contains("run katomic restore again"), "{err}");
+    let Output { is_ok, out, err, .. } =
+        cli(&["restore", "--from", sample, "--data-dir", path, "--download-all"]).run();
     assert!(is_ok && out.contains("katomic backup resume") && err.contains("log: "), "{out}{err}");
-    assert!(katomic(&["check", path], "").0);
+    assert!(cli(&["check", path]).run().is_ok);
 }

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::{EARLIEST_LOCAL, Rig, files, json_of, katomic};
-use crate::client::{Broker, Writer};
+use super::{Rig, cli, json_of};
+use crate::client::Writer;
+use crate::harness::{Broker, Output, copy, until};
 use crate::members::{commit_of, committed};
 use crate::offsets::list;
-use crate::settings::is_foreign;
+use crate::requests::EARLIEST_LOCAL;
 use crate::transactions::Producer;
 
 /// The keys of topic `events` in every sample.
@@ -39,19 +40,15 @@ fn named<Name: From<StrBytes>>(name: &'static str) -> Name {
 
 /// Starts a node on the data directory that `fill` writes.
 fn start_on(settings: &[&str], fill: impl FnOnce(&Path)) -> Option<Rig> {
-    if is_foreign() {
-        return None;
-    }
-    let mut broker = Broker::start_with(settings);
+    let mut broker = Broker::own(settings)?;
     let dir = broker.data_dir().unwrap();
     broker.kill();
     std::fs::remove_dir_all(&dir).unwrap();
     fill(&dir);
-    let (is_intact, out, err) = katomic(&["check", dir.to_str().unwrap()], "");
-    assert!(is_intact, "{out}{err}");
+    cli(&["check"]).arg(&dir).run().ok();
     broker.restart();
     if broker.page("/v1/link").unwrap().0 == 200 {
-        crate::client::until("the node serves in a term above the source's epochs", || {
+        until("the node serves in a term above the source's epochs", || {
             let status: serde_json::Value =
                 serde_json::from_str(&broker.page("/v1/cluster/status").unwrap().1).unwrap();
             let serves = || crate::offsets::list(&mut broker.connect(), &named("events"), 0, -1, 5).0 == 0;
@@ -63,14 +60,7 @@ fn start_on(settings: &[&str], fill: impl FnOnce(&Path)) -> Option<Rig> {
 
 /// Checks a sample as it is, and again after this build has written its own checkpoint of it.
 fn open_with(settings: &[&str], name: &str, check: impl Fn(&Rig)) -> Option<Rig> {
-    let copy = |dir: &Path| {
-        for (path, content) in files(&sample(name)) {
-            let to = dir.join(path.strip_prefix(sample(name)).unwrap());
-            std::fs::create_dir_all(to.parent().unwrap()).unwrap();
-            std::fs::write(to, content).unwrap();
-        }
-    };
-    let mut rig = start_on(settings, copy)?;
+    let mut rig = start_on(settings, |dir| copy(&sample(name), dir))?;
     let check_all = |rig: &Rig| {
         has_history(rig);
         has_members(rig);
@@ -140,7 +130,7 @@ fn commits_the_open_transaction(rig: &Rig) {
 fn has_security(rig: &Rig) {
     let status = ["cluster", "status", "--admin-addr", rig.broker.admin().unwrap(), "--user", "ann", "--password"];
     for (password, is_right) in [("sample-password", true), ("another-password", false)] {
-        let (is_ok, out, err) = katomic(&[&status[..], &[password]].concat(), "");
+        let Output { is_ok, out, err, .. } = cli(&[&status[..], &[password]].concat()).run();
         assert_eq!(is_ok, is_right, "{out}{err}");
     }
     for (kind, parts) in [("acl", &["user:ann", "events", "read", "allow"][..]), ("quota", &["ann", "123456"])] {

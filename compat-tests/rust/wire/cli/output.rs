@@ -12,7 +12,7 @@ fn cli_commands_for_the_admin_port_print_json_on_request() {
     let mut broker = Broker::start();
     let Some(admin) = broker.admin().map(str::to_owned) else { return };
     let ask = |args: &[&str]| document(&broker, &[args, &["--admin-addr", &admin]].concat());
-    until("the node is ready", || katomic(&broker, &["health", "--admin-addr", &admin], "").1 == "ready\n");
+    until("the node is ready", || broker.cli(&["health", "--admin-addr", &admin]).run().out == "ready\n");
     assert_eq!(ask(&["health"]), json!({ "ready": true, "message": "ready" }));
     let id = ask(&["cluster", "status"])["leader"].clone();
     let early = done(&broker, &["cluster", "--json", "status", "--admin-addr", &admin], "");
@@ -23,8 +23,8 @@ fn cli_commands_for_the_admin_port_print_json_on_request() {
     assert_eq!((&top["cluster"]["leader"], &top["activity"]["open_transactions"]), (&id, &json!(0)));
 
     broker.kill();
-    let (ok, out, _) = katomic(&broker, &["health", "--json", "--admin-addr", &admin], "");
-    assert_eq!((ok, &serde_json::from_str::<Value>(&out).expect("JSON")["ready"]), (false, &json!(false)));
+    let Output { is_ok, out, .. } = broker.cli(&["health", "--json", "--admin-addr", &admin]).run();
+    assert_eq!((is_ok, &serde_json::from_str::<Value>(&out).expect("JSON")["ready"]), (false, &json!(false)));
 }
 
 #[test]
@@ -33,9 +33,9 @@ fn the_fork_command_prints_its_plan_and_result_as_json() {
     let Some(dir) = broker.data_dir() else { return };
     broker.topic(1);
     broker.kill();
-    let (ok, out, _) = katomic(&broker, &["fork", dir.to_str().expect("text"), "--json"], "");
+    let Output { is_ok, out, .. } = broker.cli(&["fork", dir.to_str().expect("text"), "--json"]).run();
     let plan: Value = serde_json::from_str(&out).expect("JSON");
-    assert!(!ok && plan["new_cluster_id"].is_null() && plan["last_index"].as_u64() > Some(0), "{plan}");
+    assert!(!is_ok && plan["new_cluster_id"].is_null() && plan["last_index"].as_u64() > Some(0), "{plan}");
     let forked = document(&broker, &["fork", dir.to_str().expect("text"), "--execute"]);
     assert_eq!(forked["cluster_id"], plan["cluster_id"]);
     assert!(forked["new_cluster_id"].is_string() && forked["new_cluster_id"] != plan["cluster_id"], "{forked}");

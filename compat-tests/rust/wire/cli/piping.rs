@@ -1,16 +1,15 @@
 //! `topic produce`: files as people save them, long lines, and order under load and failures.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 
 use super::*;
-use crate::client::port;
-use crate::cluster::Cluster;
 
 /// Pipes the input into a new topic. Returns what the topic then holds as `key=value;`, and the standard error.
 fn stored(broker: &Broker, flags: &[&str], input: &[u8]) -> (bool, Vec<u8>, String) {
     let topic = broker.topic(1);
-    let (ok, _, err) = piped(broker, &[&["topic", "produce", topic.as_str()], flags].concat(), input);
-    (ok, piped(broker, &["topic", "consume", topic.as_str(), "-F", "%k=%v;"], b"").1, err)
+    let Output { is_ok, err, .. } =
+        broker.cli(&[&["topic", "produce", topic.as_str()], flags].concat()).run_with(input);
+    (is_ok, broker.cli(&["topic", "consume", topic.as_str(), "-F", "%k=%v;"]).run().bytes, err)
 }
 
 fn utf16(text: &str, bytes_of: fn(u16) -> [u8; 2]) -> Vec<u8> {
@@ -71,7 +70,7 @@ fn cli_produce_refuses_an_oversized_line_without_reading_all_of_it() {
     // With compression the topic's limit does not apply to the line, but that of a request does.
     for (codec, mib_max, cause) in [("none", 16, "max.message.bytes"), ("lz4", 116, "fits a request")] {
         let topic = broker.topic(1);
-        let mut child = command(broker.addr(), &["topic", "produce", topic.as_str(), "-z", codec]).spawn().unwrap();
+        let mut child = broker.cli(&["topic", "produce", topic.as_str(), "-z", codec]).spawn();
         let (mut input, mib) = (child.stdin.take().unwrap(), vec![b'x'; 1 << 20]);
         input.write_all(b"first\n").unwrap();
         let taken = (0..200).take_while(|_| input.write_all(&mib).is_ok()).count();
@@ -108,7 +107,7 @@ fn cli_produce_fits_batches_to_max_message_bytes_and_stops_at_a_refused_line() {
 fn cli_produce_sends_a_line_without_waiting_for_more_input() {
     let broker = Broker::start();
     let topic = broker.topic(1);
-    let mut child = command(broker.addr(), &["topic", "produce", topic.as_str(), "-o", r"%o %v\n"]).spawn().unwrap();
+    let mut child = broker.cli(&["topic", "produce", topic.as_str(), "-o", r"%o %v\n"]).spawn();
     let (mut input, mut output) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()).lines());
     for (typed, all, receipt) in [("a\n", "a\n", "0 a"), ("b\nunfinished", "a\nb\n", "1 b")] {
         input.write_all(typed.as_bytes()).unwrap();
@@ -123,8 +122,8 @@ fn cli_produce_sends_a_line_without_waiting_for_more_input() {
 #[test]
 fn cli_produce_stores_every_line_once_and_in_order_across_a_leader_kill() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
-    let (topic, all) = (cluster.topic_by(1), cluster.addrs.join(","));
-    let mut child = command(&all, &["topic", "produce", topic.as_str(), "-k", ":", "-p", "0"]).spawn().unwrap();
+    let (topic, all) = (cluster.topic_by(1), cluster.kafka_addresses().join(","));
+    let mut child = katomic("topic produce").args([topic.as_str(), "-k", ":", "-p", "0"]).bootstrap(&all).spawn();
     let mut input = child.stdin.take().unwrap();
     // More than the command reads ahead, so that requests are in flight when the write returns.
     let (first, second) = (numbered(0..130_000), numbered(130_000..140_000));
@@ -135,8 +134,8 @@ fn cli_produce_stores_every_line_once_and_in_order_across_a_leader_kill() {
     let output = child.wait_with_output().unwrap();
     let err = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success() && err.contains("sending again"), "{err}");
-    let read = command(&all, &["topic", "consume", topic.as_str(), "-F", r"%k:%v\n"]).output().unwrap();
-    assert!(read.stdout == (first + &second).as_bytes(), "{} bytes", read.stdout.len());
+    let read = katomic("topic consume").args([topic.as_str(), "-F", r"%k:%v\n"]).bootstrap(&all).run();
+    assert!(read.bytes == (first + &second).as_bytes(), "{} bytes", read.bytes.len());
 }
 
 #[test]
@@ -146,12 +145,10 @@ fn cli_produce_reports_a_full_disk_even_when_init_producer_id_fails_first() {
     let topic = broker.topic(1);
     broker.kill();
     // A minimum that no disk has free makes any disk a full one.
-    let (kafka, minimum) = (port(), format!("katomic.disk.free.bytes.min={}", 1_u64 << 50));
-    let serve = ["serve", "--kafka-addr", &kafka, "--admin-addr", &port(), "--set", &minimum, "--data-dir"];
-    let mut node = command(&kafka, &serve).arg(dir).stderr(Stdio::null()).spawn().unwrap();
-    let (ok, _, err) = katomic(&broker, &["topic", "produce", topic.as_str(), "-b", &kafka], "a\n");
-    node.kill().and_then(|()| node.wait()).unwrap();
-    assert!(!ok && err.contains("disk is full") && err.contains("the 0 records before line 1)"), "{err}");
+    let minimum = format!("katomic.disk.free.bytes.min={}", 1_u64 << 50);
+    let node = Node::serve().data_dir(dir).without(&["--rpc-addr"]).settings(&[minimum]).spawn();
+    let err = refused(&broker, &["topic", "produce", topic.as_str(), "-b", &node.kafka], "a\n");
+    assert!(err.contains("disk is full") && err.contains("the 0 records before line 1)"), "{err}");
 }
 
 #[test]
@@ -160,8 +157,8 @@ fn cli_produce_writes_keys_headers_and_tombstones_in_every_codec() {
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         let topic = broker.topic(1);
         let flags = ["--key", "fixed", "-K", r"\t", "-H", "a=x:y", "-H", "a:YQ==", "-H", "null", "-Z", "-z", codec];
-        let said = katomic(&broker, &[&["topic", "produce", topic.as_str()], &flags[..]].concat(), "one\nown\t\n");
-        assert_eq!((said.0, said.2.as_str()), (true, ""));
+        let said = broker.cli(&[&["topic", "produce", topic.as_str()], &flags[..]].concat()).run_with("one\nown\t\n");
+        assert_eq!((said.is_ok, said.err.as_str()), (true, ""));
         let read = done(&broker, &["topic", "consume", topic.as_str(), "-F", r"%k %v %S %h\n"], "");
         assert_eq!(read, "fixed one 3 a=x:y,a=YQ==,null=NULL\nown  -1 a=x:y,a=YQ==,null=NULL\n");
         let fetched = broker.connect().ask(&crate::fetching::request(&topic, &[(0, 0)]), 12).unwrap();

@@ -46,11 +46,11 @@ fn cli_consume_starts_and_stops_at_the_given_offsets_or_dates() {
         let args = ["topic", "consume", topic.as_str(), "-F", "%v"].into_iter().chain(flags.split(' '));
         assert_eq!(done(&broker, &args.collect::<Vec<_>>(), ""), expected, "{flags}");
     }
-    let consume = |offset| katomic(&broker, &["topic", "consume", topic.as_str(), "-o", offset], "");
-    assert!(consume("@1700000060").2.contains("for seconds, write @1700000060000"));
+    let consume = |offset| broker.cli(&["topic", "consume", topic.as_str(), "-o", offset]).run();
+    assert!(consume("@1700000060").err.contains("for seconds, write @1700000060000"));
     for (offset, cause) in [("14/11/2023", "a date such as 2030-01-31"), ("3:1", "ends before it begins")] {
-        let (ok, _, err) = consume(offset);
-        assert!(!ok && err.contains(cause), "{err}");
+        let err = consume(offset).failed().err;
+        assert!(err.contains(cause), "{err}");
     }
 }
 
@@ -100,14 +100,14 @@ fn cli_consume_as_json_preserves_binary_data_and_repeated_headers() {
     let broker = Broker::start();
     let topic = broker.topic(1);
     let produce = ["topic", "produce", topic.as_str(), "--raw", "-k", ":", "-H", "h=1", "-H", "h=2", "-H", "null"];
-    assert!(piped(&broker, &produce, b"\xff:\xfe\0\nk:v\n").0);
+    assert!(broker.cli(&produce).run_with(b"\xff:\xfe\0\nk:v\n").is_ok);
     let read = done(&broker, &["topic", "consume", topic.as_str(), "-J"], "");
     let records: Vec<Value> = read.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!((&records[0]["key_base64"], &records[0]["value_base64"]), (&json!("/w=="), &json!("/gA=")));
     assert_eq!((&records[1]["value"], records[1].get("value_base64")), (&json!("v"), None));
     let list = json!([{ "key": "h", "value": "1" }, { "key": "h", "value": "2" }, { "key": "null", "value": null }]);
     assert_eq!((&records[1]["header_list"], &records[1]["headers"]), (&list, &json!({ "h": "2", "null": null })));
-    assert_eq!(piped(&broker, &["topic", "consume", topic.as_str()], b"").1, b"\xfe\0\nv\n");
+    assert_eq!(broker.cli(&["topic", "consume", topic.as_str()]).run().bytes, b"\xfe\0\nv\n");
 }
 
 #[test]

@@ -66,19 +66,13 @@ fn cli_errors_name_an_out_of_range_offset_or_unknown_partition() {
         let err = refused(&broker, &[&["topic", "consume", name], flags].concat(), "");
         assert!(err.contains(&format!("offset 99 is past the end of {name}-0, which is at 3")), "{err}");
     }
-    let (ok, out, err) = katomic(&broker, &["topic", "consume", name, "-o", "2"], "");
-    assert!(ok && out == "c\n" && err.contains(&format!("past the end of {name}-1")), "{err}");
+    let Output { is_ok, out, err, .. } = broker.cli(&["topic", "consume", name, "-o", "2"]).run();
+    assert!(is_ok && out == "c\n" && err.contains(&format!("past the end of {name}-1")), "{err}");
     for verb in ["consume", "produce"] {
         let err = refused(&broker, &["topic", verb, name, "-p", "2"], "x\n");
         assert!(err.contains("has no partition 2; its partitions are 0 to 1"), "{err}");
     }
-    let partition = m::delete_records_request::DeleteRecordsPartition::default().with_offset(2);
-    let of = m::delete_records_request::DeleteRecordsTopic::default().with_name(topic.clone());
-    let request = m::DeleteRecordsRequest::default().with_topics(vec![of.with_partitions(vec![partition])]);
-    assert_eq!(
-        broker.connect().ask(&request.with_timeout_ms(10_000), 2).unwrap().topics[0].partitions[0].error_code,
-        0
-    );
+    assert_eq!(crate::retention::delete(&mut broker.connect(), &topic, 0, 2, 2).0, 0);
     let err = refused(&broker, &["topic", "consume", name, "-p", "0", "-o", "1"], "");
     assert!(err.contains(&format!("offset 1 is before the start of {name}-0, which is at 2")), "{err}");
 }
@@ -87,8 +81,7 @@ fn cli_errors_name_an_out_of_range_offset_or_unknown_partition() {
 fn the_cli_accepts_a_scheme_in_a_broker_address_and_explains_a_wrong_port() {
     let broker = Broker::start();
     for flag in ["--bootstrap", "--brokers", "--bootstrap-server", "-b"] {
-        let args = ["group", "list", flag, &format!("PLAINTEXT://{}", broker.addr())];
-        assert!(command("no:port", &args).output().unwrap().status.success(), "{flag}");
+        katomic(&format!("group list {flag} PLAINTEXT://{}", broker.addr())).bootstrap("no:port").run().ok();
     }
     let err = refused(&broker, &["group", "list", "-b", "localhost:kafka"], "");
     assert!(err.contains("expected one host:port") && !err.contains("asking again"), "{err}");

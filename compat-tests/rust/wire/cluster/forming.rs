@@ -4,35 +4,26 @@
 mod hazards;
 mod secured;
 
-use std::net::TcpStream;
-use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-
 use kafka_protocol::messages as m;
 use serde_json::Value;
 
-use crate::client::{Client, asked, port, until};
+use crate::client::Client;
+use crate::harness::http::{has_status, page_of};
+use crate::harness::{Machine, Node, issue_certificates, katomic, port, until};
 
 const REDPANDA: &str = "redpanda start";
 const READY_LINES: [&str; 2] = ["Started Kafka API server", "Successfully started Redpanda!"];
 
-struct Node {
-    kafka: String,
-    admin: String,
-    rpc: String,
-    process: Option<Child>,
-}
-
 /// Addresses and directories for nodes, which a test starts one by one. They are named by their position.
 struct Nodes {
-    all: Vec<Node>,
+    all: Vec<Machine>,
     dir: tempfile::TempDir,
 }
 
 impl Nodes {
     fn new(count: usize) -> Self {
-        let node = |_| Node { kafka: port(), admin: port(), rpc: port(), process: None };
-        Self { all: (0..count).map(node).collect(), dir: tempfile::tempdir().unwrap() }
+        let dir = tempfile::tempdir().unwrap();
+        Self { all: (0..count).map(|at| Machine::within(&dir, at)).collect(), dir }
     }
 
     /// Starts a first node and others that name it, without ids, and waits until all vote.
@@ -44,69 +35,30 @@ impl Nodes {
         nodes
     }
 
-    fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command.current_dir(&self.dir).args(words.split_whitespace()).stdin(Stdio::null());
-        command
-    }
-
     /// Starts a node with these words, its addresses and these seeds. Its earlier output is discarded.
     fn start(&mut self, at: usize, words: &str, seeds: &[usize]) {
-        self.kill(at);
-        let Node { kafka, admin, rpc, .. } = &self.all[at];
-        let mut command = self.command(words);
-        command.args(["--kafka-addr", kafka, "--admin-addr", admin, "--rpc-addr", rpc]);
-        command.arg("--data-dir").arg(self.data_dir(at));
-        if !seeds.is_empty() {
-            let seeds: Vec<&str> = seeds.iter().map(|seed| self.all[*seed].rpc.as_str()).collect();
-            command.args(["--seeds", &seeds.join(",")]);
-        }
-        let log = std::fs::File::create(self.dir.path().join(format!("log-{at}"))).unwrap();
-        self.all[at].process = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
-    }
-
-    fn kill(&mut self, at: usize) {
-        if let Some(mut process) = self.all[at].process.take() {
-            let _ = process.kill();
-            process.wait().unwrap();
-        }
-    }
-
-    fn wipe(&mut self, at: usize) {
-        self.kill(at);
-        std::fs::remove_dir_all(self.data_dir(at)).unwrap();
-    }
-
-    fn data_dir(&self, at: usize) -> PathBuf {
-        self.dir.path().join(format!("data-{at}"))
-    }
-
-    fn log(&self, at: usize) -> String {
-        std::fs::read_to_string(self.dir.path().join(format!("log-{at}"))).unwrap_or_default()
+        let node = Node::of(katomic(words).current_dir(&self.dir)).seeds(seeds.iter().map(|seed| &self.all[*seed]));
+        self.all[at].start_with_new_log(&node);
     }
 
     fn await_log(&self, at: usize, text: &str) {
-        until(&format!("node {at} logs `{text}`"), || self.log(at).contains(text));
-    }
-
-    fn has_failed(&mut self, at: usize) -> bool {
-        self.all[at].process.as_mut().unwrap().try_wait().unwrap().is_some_and(|status| !status.success())
+        until(&format!("node {at} logs `{text}`"), || self.all[at].log().contains(text));
     }
 
     /// Waits until a node exits with an error, and checks its reason.
     fn await_failure(&mut self, at: usize, reason: &str) {
-        until(&format!("node {at} stops"), || self.has_failed(at));
-        assert!(self.log(at).contains(reason), "{}", self.log(at));
+        until(&format!("node {at} stops"), || self.all[at].has_failed());
+        assert!(self.all[at].log().contains(reason), "{}", self.all[at].log());
     }
 
     /// Returns the id in a node's `node.json`.
     fn id(&self, at: usize) -> Option<u64> {
-        let stored = std::fs::read(self.data_dir(at).join("node.json")).ok()?;
+        let stored = std::fs::read(self.all[at].data_dir.join("node.json")).ok()?;
         serde_json::from_slice::<Value>(&stored).unwrap()["node_id"].as_u64()
     }
 
     fn status(&self, at: usize) -> Option<Value> {
-        let (_, page) = asked(&self.all[at].admin, "GET", "/v1/cluster/status").filter(|(code, _)| *code == 200)?;
+        let (_, page) = page_of(&self.all[at].admin, "/v1/cluster/status").filter(|(code, _)| *code == 200)?;
         serde_json::from_str(&page).ok()
     }
 
@@ -123,8 +75,7 @@ impl Nodes {
             ids = nodes.iter().filter_map(|at| self.id(*at)).collect();
             let mut voters: Vec<_> = ids.iter().map(|id| (*id, true)).collect();
             voters.sort_unstable();
-            let is_ready =
-                |at: usize| asked(&self.all[at].admin, "GET", "/v1/status/ready").is_some_and(|it| it.0 == 200);
+            let is_ready = |at: usize| has_status(&self.all[at].admin, "ready");
             ids.len() == nodes.len() && nodes.iter().all(|at| is_ready(*at) && self.members(*at) == voters)
         });
         ids
@@ -132,25 +83,11 @@ impl Nodes {
 
     /// Runs `katomic cluster` with these words against a node, until it succeeds.
     fn operate(&self, at: usize, words: &str) {
-        until(&format!("`cluster {words}` works"), || {
-            let mut command = self.command(&format!("cluster {words} --admin-addr {}", self.all[at].admin));
-            command.output().unwrap().status.success()
-        });
+        katomic(&format!("cluster {words}")).admin(&self.all[at].admin).until_ok();
     }
 
     fn metadata(&self, at: usize) -> Option<m::MetadataResponse> {
-        Client::over(TcpStream::connect(&self.all[at].kafka).ok()?).ask(&m::MetadataRequest::default(), 12)
-    }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        for at in 0..self.all.len() {
-            self.kill(at);
-            if std::thread::panicking() {
-                eprintln!("--- the log of node {at}\n{}", self.log(at));
-            }
-        }
+        Client::connect(&self.all[at].kafka)?.ask(&m::MetadataRequest::default(), 12)
     }
 }
 
@@ -172,9 +109,9 @@ fn nodes_without_ids_join_a_seed_that_starts_last_and_keep_their_ids_across_rest
     let told = |at| nodes.metadata(at).map(|metadata| (metadata.cluster_id, metadata.brokers.len()));
     let cluster_id = told(0).unwrap().0;
     until("every node tells clients of three brokers", || (0..3).all(|at| told(at) == Some((cluster_id.clone(), 3))));
-    assert!(!nodes.data_dir(1).join("joining").exists());
+    assert!(!nodes.all[1].data_dir.join("joining").exists());
 
-    (0..3).for_each(|at| nodes.kill(at));
+    (0..3).for_each(|at| nodes.all[at].kill());
     nodes.start(1, REDPANDA, &[0]);
     nodes.start(2, REDPANDA, &[0]);
     until("two nodes elect a leader", || nodes.status(1).is_some_and(|status| status["leader"].is_u64()));
@@ -245,12 +182,12 @@ fn redpanda_readiness_lines_are_logged_at_any_log_level_but_only_by_redpanda_sta
     nodes.start(3, REDPANDA, &[4]);
     for at in [0, 1] {
         nodes.await_log(at, READY_LINES[1]);
-        let log = nodes.log(at);
+        let log = nodes.all[at].log();
         assert!(READY_LINES.iter().all(|ready| log.lines().filter(|line| line.ends_with(ready)).count() == 1), "{log}");
         assert_eq!(nodes.metadata(at).unwrap().controller_id.0, 0);
     }
     nodes.await_voters(&[2]);
     for at in [2, 3] {
-        assert!(!READY_LINES.iter().any(|ready| nodes.log(at).contains(ready)), "{}", nodes.log(at));
+        assert!(!READY_LINES.iter().any(|ready| nodes.all[at].log().contains(ready)), "{}", nodes.all[at].log());
     }
 }

@@ -1,7 +1,7 @@
 //! Plays the walk-through of `docs/migration.md`, with a mock as the old cluster.
 
 use super::{Line, Terminal, all_commands};
-use crate::client::Broker;
+use crate::harness::{Broker, is_foreign};
 use crate::link::mock::Mock;
 
 /// Returns whether this file runs a command.
@@ -11,7 +11,7 @@ pub(super) fn covers(line: &Line) -> bool {
 
 #[test]
 fn a_service_moves_in_as_the_manual_says() {
-    let Some(source) = std::env::var("BOOTSTRAP").is_err().then(Mock::start) else { return };
+    let Some(source) = (!is_foreign()).then(Mock::start) else { return };
     source.data().log("orders", 0).write(&["shipped", "next"]);
     source.data().log("shipments", 0).write(&["shipment"]);
     source.data().group("shipping").offsets.insert("orders", 1);

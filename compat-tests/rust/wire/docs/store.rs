@@ -1,11 +1,12 @@
 //! Runs the commands of `backup.md` and `tiered-storage.md`, with a folder as the store.
 //!
-//! `scripts/backup.sh quick` runs the section of `backup.md` that needs an S3 server.
+//! `scripts/test.sh --only backup` runs the section of `backup.md` that needs an S3 server.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use super::super::client::{asked, port, until};
-use super::{Line, Terminal, all_commands, end, has_status, needs_a_missing_program};
+use super::{Line, Terminal, all_commands, end, needs_a_missing_program};
+use crate::harness::http::{has_status, page_of};
+use crate::harness::{http, is_foreign, port, until};
 
 /// The sections of `backup.md` that have commands.
 const BACKUP: [&str; 6] =
@@ -46,10 +47,8 @@ fn output(terminal: &Terminal, command: &str) -> String {
 }
 
 fn wait_for_metric(terminal: &Terminal, name: &str, is_right: fn(f64) -> bool) {
-    until(&format!("{name} has its value"), || {
-        let (_, page) = asked(&terminal.admin, "GET", "/metrics").unwrap_or_default();
-        page.lines().filter_map(|line| line.strip_prefix(name)?.trim().parse().ok()).any(is_right)
-    });
+    let value = || http::series(&page_of(&terminal.admin, "/metrics")?.1, name);
+    until(&format!("{name} has its value"), || value().is_some_and(is_right));
 }
 
 /// Waits until the backup has the present moment. Writes to the topic `other`.
@@ -64,7 +63,7 @@ pub(super) fn await_backup(terminal: &Terminal) {
 
 #[test]
 fn the_manuals_commands_restore_a_deleted_topic_and_a_lost_node() {
-    if std::env::var("BOOTSTRAP").is_ok() {
+    if is_foreign() {
         return;
     }
     let mut terminal = Terminal::new(&port(), &port());
@@ -90,7 +89,7 @@ fn the_manuals_commands_restore_a_deleted_topic_and_a_lost_node() {
 
 #[test]
 fn the_manuals_commands_enable_tiered_storage_for_a_topic() {
-    if std::env::var("BOOTSTRAP").is_ok() {
+    if is_foreign() {
         return;
     }
     let mut terminal = Terminal::new(&port(), &port());

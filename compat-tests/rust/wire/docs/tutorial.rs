@@ -5,9 +5,10 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::super::client::{port, until};
 use super::store::await_backup;
-use super::{Line, Terminal, all_commands, has_status, ports_with_a_digit_behind};
+use super::{Line, Terminal, all_commands, ports_with_a_digit_behind, retry};
+use crate::harness::http::has_status;
+use crate::harness::{is_foreign, port, until};
 
 /// Returns whether a command belongs to this test.
 pub(super) fn covers(line: &Line) -> bool {
@@ -21,17 +22,6 @@ fn python() -> Option<PathBuf> {
     [PathBuf::from("python3"), cache.join("katomic-compat/venv/bin/python")].into_iter().find(|python| {
         Command::new(python).args(["-c", "import confluent_kafka"]).output().is_ok_and(|it| it.status.success())
     })
-}
-
-/// Repeats a command until it succeeds, because a node may still be starting or electing a leader.
-fn retry(terminal: &Terminal, command: &str) {
-    until(&format!("`{command}` works"), || {
-        let works = terminal.works(command);
-        if !works {
-            eprintln!("`{command}` fails: {}", terminal.said());
-        }
-        works
-    });
 }
 
 /// Saves the page's Python program, with the address of the terminal's node.
@@ -53,7 +43,7 @@ fn expected_records(section: &str) -> &'static [&'static str] {
 
 #[test]
 fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
-    if std::env::var("BOOTSTRAP").is_ok() {
+    if is_foreign() {
         return;
     }
     let python = python();

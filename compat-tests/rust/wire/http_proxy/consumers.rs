@@ -1,12 +1,8 @@
 //! Consumer instances: their positions, their commits and their groups.
 
-use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteRecordsRequest, DeleteTopicsRequest, GroupId,
-};
+use kafka_protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, GroupId};
 
 use super::*;
-use crate::cluster::Cluster;
 
 const FAST_HEARTBEATS: &str = "group.consumer.heartbeat.interval.ms=100";
 
@@ -71,7 +67,7 @@ fn idle_instances_give_partitions_to_a_kafka_consumer_and_an_outsider_cannot_com
 fn instances_keep_their_uncommitted_positions_when_the_leader_is_killed() {
     let Some(mut cluster) = Cluster::start(&[LISTENER, FAST_HEARTBEATS, "num.partitions=2"]) else { return };
     let leader = cluster.await_leader();
-    let proxies = [leader % 3, (leader + 1) % 3].map(|at| Proxy::at(&cluster.http[at]));
+    let proxies = [leader % 3, (leader + 1) % 3].map(|at| Proxy::at(&cluster.nodes[at].http));
     proxies[0].produce("t", json!([]));
     let both = proxies.each_ref().map(|proxy| (proxy, proxy.consumer("t", json!({}))));
     until("each has a partition", || both.iter().all(|(proxy, instance)| proxy.committed(instance) == json!([-1])));
@@ -91,7 +87,7 @@ fn the_instances_of_a_stopped_leader_leave_their_group() {
     let settings = [LISTENER, FAST_HEARTBEATS, "group.consumer.session.timeout.ms=600000"];
     let Some(mut cluster) = Cluster::start(&settings) else { return };
     let (topic, leader) = (cluster.topic_by(1), cluster.await_leader());
-    let [stopping, staying] = [leader - 1, leader % 3].map(|at| Proxy::at(&cluster.http[at]));
+    let [stopping, staying] = [leader - 1, leader % 3].map(|at| Proxy::at(&cluster.nodes[at].http));
     stopping.consumer(&topic, json!({}));
     let instance = staying.consumer(&topic, json!({}));
     staying.produce(&topic, values(0..1));
@@ -141,12 +137,9 @@ fn auto_offset_reset_applies_without_a_commit_after_a_truncation_and_to_a_recrea
     proxy.change(&format!("DELETE {latest}"));
     let earliest = proxy.consumer(&topic, json!({}));
     assert_eq!(proxy.poll(&earliest, "max_bytes=1"), json!([0]));
-    let prefix = DeleteRecordsTopic::default().with_partitions(vec![DeleteRecordsPartition::default().with_offset(3)]);
-    let request = DeleteRecordsRequest::default().with_topics(vec![prefix.with_name(topic.clone())]);
-    broker.connect().ask(&request.with_timeout_ms(30_000), 2).unwrap();
+    crate::retention::delete(&mut broker.connect(), &topic, 0, 3, 2);
     assert_eq!(proxy.poll(&earliest, ""), json!([3, 4]));
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![topic.clone()]);
-    broker.connect().ask(&request.with_timeout_ms(30_000), 5).unwrap();
+    broker.connect().delete_topic(&topic);
     proxy.produce(&topic, values(10..20));
     assert_eq!(proxy.poll(&earliest, "max_bytes=1"), json!([10]));
 }

@@ -6,14 +6,14 @@ mod consumers;
 mod limits;
 mod records;
 
-use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::atomic::{LISTENER, Reply};
-use crate::client::{Broker, port, until};
+use crate::atomic::LISTENER;
+use crate::harness::http::Reply;
+use crate::harness::{Broker, Cluster, http, until};
 
 pub const JSON: &str = "application/vnd.kafka.json.v2+json";
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
@@ -23,24 +23,19 @@ const V2: &str = "application/vnd.kafka.v2+json";
 #[derive(Clone)]
 pub struct Proxy {
     pub address: String,
-    /// Further lines of every request's head.
-    pub headers: String,
+    /// The `Authorization` header of every request.
+    pub login: Option<String>,
 }
 
-fn start(settings: &[&str]) -> Option<(Broker, Proxy)> {
-    let proxy = Proxy::at(&port());
-    let listener = LISTENER.replace("{http}", &proxy.address);
-    std::env::var("BOOTSTRAP").is_err().then(|| (Broker::start_with(&[&[&*listener], settings].concat()), proxy))
+pub fn start(settings: &[&str]) -> Option<(Broker, Proxy)> {
+    let broker = Broker::own(&[&[LISTENER], settings].concat())?;
+    let proxy = Proxy::at(&broker.machine()?.http);
+    Some((broker, proxy))
 }
 
 /// Reads a response up to the end of its connection.
-pub fn receive(mut stream: TcpStream) -> Reply {
-    let mut text = String::new();
-    stream.read_to_string(&mut text).unwrap();
-    let (head, body) = text.split_once("\r\n\r\n").expect("a response");
-    let status = head[9..12].parse().unwrap();
-    let body = if status == 204 { Value::Null } else { serde_json::from_str(body).expect(body) };
-    Reply { status, head: head.to_lowercase(), body }
+pub fn receive(stream: TcpStream) -> Reply {
+    Reply::read(stream).expect("a response").expect_json()
 }
 
 /// Returns one field of each item of a list.
@@ -50,17 +45,15 @@ pub fn column(list: &Value, field: &str) -> Value {
 
 impl Proxy {
     pub fn at(address: &str) -> Self {
-        Self { address: address.to_owned(), headers: String::new() }
+        Self { address: address.to_owned(), login: None }
     }
 
     /// Sends a request. `kind` is the type of its body, or else the one that it accepts.
     pub fn begin(&self, line: &str, kind: &str, body: &str) -> TcpStream {
-        let (Self { address, headers }, name) = (self, if body.is_empty() { "Accept" } else { "Content-Type" });
-        let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(90))).unwrap();
-        let head = format!("{line} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{name}: {kind}\r\n{headers}");
-        stream.write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).unwrap();
-        stream
+        let name = if body.is_empty() { "Accept" } else { "Content-Type" };
+        let (host, kind) = (format!("Host: {}", self.address), format!("{name}: {kind}"));
+        let headers = [&[&*host, "Connection: close", &kind], self.login.as_deref().as_slice()].concat();
+        http::begin(&self.address, line, "HTTP/1.1", &headers, body).unwrap()
     }
 
     pub fn send(&self, line: &str, kind: &str, body: &str) -> Reply {

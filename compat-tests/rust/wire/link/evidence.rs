@@ -5,7 +5,6 @@ use serde_json::json;
 
 use super::*;
 use crate::client::now_ms;
-use crate::cluster::Cluster;
 use crate::compacting::keyed;
 use crate::send_order::Sender;
 use crate::{members, registry};
@@ -27,16 +26,15 @@ fn compact(source: &mut Data, offsets: &[i64]) {
 
 #[test]
 fn a_reader_outside_the_pattern_blocks_a_promotion_until_it_is_linked_or_ignored() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a", "b"]);
         source.log("out", 0);
         for name in ["g", "billing", "console\x1b[2J"] {
             source.group(name).offsets.insert("in", 1);
         }
         source.group("queue").is_share = true;
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_status("blockers", "billing");
     assert!(linked.verify().unwrap_err().contains(r#""billing" reads in, and is not linked"#));
     assert!(linked.run("promote --timeout 8").unwrap_err().contains("billing"));
@@ -76,20 +74,19 @@ fn a_topic_without_an_id_that_is_created_again_stops_its_mirror_whether_or_not_t
         linked.await_status("stopped", if is_seen { "created again" } else { "other records at offset 0" });
         assert!(linked.run("promote --timeout 0").unwrap_err().contains("delete the mirror"));
         assert_eq!(linked.read("in").len(), 50);
-        faults::delete_topic(&linked, "in");
+        assert_eq!(linked.node.connect().delete_topic("in"), 0);
         until("it is copied again", || linked.verify().is_ok_and(|it| it.contains("Compared 80 records")));
     }
 }
 
 #[test]
 fn a_leader_epoch_or_a_log_start_that_falls_stops_a_mirror_that_has_no_batch_to_compare() {
-    let Some(mut linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("elected", 0).epoch = 1;
         let trimmed = source.log("trimmed", 0);
         (trimmed.start, trimmed.end) = (2, 2);
-    }) else {
-        return;
     };
+    let Some(mut linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     linked.node.kill();
     linked.source.data().topics.clear();
@@ -104,12 +101,11 @@ fn a_leader_epoch_or_a_log_start_that_falls_stops_a_mirror_that_has_no_batch_to_
 
 #[test]
 fn a_gap_that_may_have_been_a_tombstone_stops_the_mirror_only_if_its_keys_differ() {
-    let Some(mut linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         fill(source, 3, "k");
         source.set("in", "delete.retention.ms", "100");
-    }) else {
-        return;
     };
+    let Some(mut linked) = Linked::start(&[], prepare) else { return };
     // The first change also removes the last batch that was copied.
     for (key, value, removed) in [("k2", Some("again"), &[2, 3][..]), ("k0", None, &[0, 6, 7])] {
         linked.await_round();
@@ -129,15 +125,14 @@ fn a_gap_that_may_have_been_a_tombstone_stops_the_mirror_only_if_its_keys_differ
 
 #[test]
 fn an_offset_that_the_source_deletes_is_deleted_here_and_a_whole_group_at_the_promotion() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         for topic in ["in", "again"] {
             source.log(topic, 0).write(&["a"]);
             source.group("g").offsets.insert(topic, 1);
         }
         source.group("gone").offsets.insert("in", 1);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     linked.run("pause").unwrap();
     linked.source.data().group("g").offsets.remove("again");
@@ -163,7 +158,7 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
             &[(Some(&key.to_string()), value.as_deref())],
         ));
     };
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         for (subject, seq) in [("good", 0), ("outrun", 0), (":.eu:users-value", 2), (":.eu:erased", 3)] {
             write(source, subject, seq, Some(&registry::schema("a")));
         }
@@ -175,9 +170,8 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
             let value = json!({ "subject": subject, "version": 1, "id": 1, "schema": schema }).to_string();
             source.log("_schemas", 0).push(&keyed(now_ms(), Compression::None, &[(Some(&key), Some(&value))]));
         }
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_status("blockers", ":.eu:users-value");
     let refusals = [linked.verify().unwrap_err(), linked.run("promote --timeout 8").unwrap_err()];
     for text in refusals.into_iter().chain(["status", "promote --force"].map(|words| linked.run(words).unwrap())) {
@@ -189,7 +183,7 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
 
 #[test]
 fn a_transaction_in_commit_order_blocks_a_promotion_while_it_is_open_on_the_source() {
-    let Some(source) = std::env::var("BOOTSTRAP").is_err().then(Broker::start) else { return };
+    let Some(source) = Broker::own(&[]) else { return };
     let topic = source.topic_with(1, &[]);
     let node = Broker::start_with(&[&format!("katomic.link.bootstrap.servers={}", source.addr())]);
     let (admin, mut sender) = (node.admin().unwrap(), Sender::new(&source, true));
@@ -207,7 +201,7 @@ fn a_link_of_feature_level_2_blocks_on_what_it_cannot_store_and_goes_on_through_
     let Some(mut cluster) = Cluster::start(&[&source.setting(), "katomic.feature.level.max=2"]) else { return };
     fill(&mut source.data(), 3, "k");
     source.data().group("g").offsets.insert("in", 1);
-    let admin = cluster.admin[cluster.await_leader() - 1].clone();
+    let admin = cluster.node(cluster.await_leader()).admin.clone();
     assert!(command(&admin, &format!("{CREATE} --acls")).unwrap_err().contains("feature level 3"));
     command(&admin, CREATE).unwrap();
     assert!(command(&admin, "promote --dry-run --timeout 60").unwrap().contains("Stays behind:"));
@@ -218,7 +212,7 @@ fn a_link_of_feature_level_2_blocks_on_what_it_cannot_store_and_goes_on_through_
         put(&mut source.data(), "k0", Some("new"));
         await_round(&admin);
     }
-    let follower = &cluster.admin[cluster.await_leader() % 3];
+    let follower = &cluster.nodes[cluster.await_leader() % 3].admin;
     until("the level has risen", || command(follower, "update --ignore-groups x").is_ok());
     command(follower, "promote").unwrap();
     let mut client = cluster.connect(cluster.await_leader()).unwrap();

@@ -5,22 +5,15 @@ use kafka_protocol::messages::ApiKey;
 use super::mock::Hook;
 use super::*;
 use crate::client::{NOBODY, batch};
-use crate::producing::produce;
-
-pub fn delete_topic(linked: &Linked, topic: &str) {
-    let request = m::DeleteTopicsRequest::default().with_topic_names(vec![name(topic)]).with_timeout_ms(10_000);
-    assert_eq!(linked.node.connect().ask(&request, 5).unwrap().responses[0].error_code, 0);
-}
 
 #[test]
 fn a_source_that_was_truncated_and_has_grown_again_stops_the_partition_until_its_mirror_is_deleted() {
-    let Some(mut linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a"]);
         source.log("in", 0).write(&["lost"]);
         source.log("other", 0);
-    }) else {
-        return;
     };
+    let Some(mut linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     linked.node.kill();
     {
@@ -40,7 +33,7 @@ fn a_source_that_was_truncated_and_has_grown_again_stops_the_partition_until_its
     assert_eq!(linked.node.metric("katomic_link_stopped_partitions"), Some(1.0));
     until("the other topic is copied", || linked.read("other") == ["0:goes on"]);
     assert_eq!(linked.committed("g", "other"), -1, "no round ends while a partition is stopped");
-    delete_topic(&linked, "in");
+    assert_eq!(linked.node.connect().delete_topic("in"), 0);
     linked.await_round();
     assert_eq!((linked.read("in").join(" "), linked.committed("g", "other")), ("0:a 1:b 2:c".to_owned(), 1));
     linked.run("status").unwrap();
@@ -83,9 +76,7 @@ fn a_denial_another_cluster_or_a_topic_that_cannot_be_stored_stops_the_link_for_
 fn malformed_responses_show_in_the_status_and_harm_neither_the_node_nor_its_other_topics() {
     let Some(linked) = Linked::start(&[], |source| _ = source.log("in", 0).write(&["a"])) else { return };
     linked.await_round();
-    let request = m::create_topics_request::CreatableTopic::default().with_name(name("OWN")).with_num_partitions(1);
-    let request = m::CreateTopicsRequest::default().with_topics(vec![request.with_replication_factor(1)]);
-    assert_eq!(linked.node.connect().ask(&request, 7).unwrap().topics[0].error_code, 0);
+    assert_eq!(linked.node.connect().create_topic(new_topic("OWN", 1)), 0);
     let on = |api: ApiKey, change: fn(&mut Vec<u8>)| -> Hook {
         Box::new(move |_, key, response| {
             if key == api {
@@ -112,10 +103,7 @@ fn malformed_responses_show_in_the_status_and_harm_neither_the_node_nor_its_othe
         data.log("in", 0).write(&["new"]);
         drop(data);
         linked.await_status("blockers", reason);
-        assert_eq!(
-            produce(&mut linked.node.connect(), &name("OWN"), vec![(0, batch(NOBODY, -1, &["v"]))], 9)[0].error_code,
-            0
-        );
+        assert_eq!(linked.node.connect().produce(&name("OWN"), batch(NOBODY, -1, &["v"])).error_code, 0);
     }
     linked.source.data().hook = None;
     linked.await_round();
@@ -126,16 +114,14 @@ fn malformed_responses_show_in_the_status_and_harm_neither_the_node_nor_its_othe
 #[test]
 fn an_update_of_the_link_succeeds_while_the_leader_changes() {
     let source = Mock::start();
-    let Some(cluster) = crate::cluster::Cluster::start(&[&source.setting()]) else { return };
-    let admin = &cluster.admin[cluster.await_leader() - 1];
+    let Some(cluster) = Cluster::start(&[&source.setting()]) else { return };
+    let admin = &cluster.node(cluster.await_leader()).admin;
     command(admin, &format!("{CREATE} --ignore-groups old")).unwrap();
     assert_eq!(status(admin)["ignored_groups"], "old");
     std::thread::scope(|scope| {
         let transfers = scope.spawn(|| {
             for to in ["1", "2", "3", "1", "2", "3"] {
-                let mut transfer = Command::new(env!("CARGO_BIN_EXE_katomic"));
-                transfer.args(["cluster", "--admin-addr", admin, "transfer", "--to", to]);
-                until("the leader changes", || transfer.output().unwrap().status.success());
+                katomic("cluster").admin(admin).args(["transfer", "--to", to]).until_ok();
             }
         });
         while !transfers.is_finished() {

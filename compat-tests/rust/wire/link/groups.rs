@@ -8,12 +8,11 @@ use crate::members;
 
 #[test]
 fn a_workers_offset_waits_for_its_output_also_in_a_partition_that_was_created_during_the_round() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a", "b"]);
         source.group("g").offsets.insert("in", 1);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     assert_eq!(linked.committed("g", "in"), 1);
     // During a round, the worker writes to a new topic behind an open transaction, and commits.
@@ -33,7 +32,7 @@ fn a_workers_offset_waits_for_its_output_also_in_a_partition_that_was_created_du
 
 #[test]
 fn a_groups_offset_is_never_below_the_mirrors_start_if_the_source_deletes_up_to_a_later_commit() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["v"; 100]);
         source.group("g").offsets.insert("in", 0);
         source.hook = Some(Box::new(|source, key, _| {
@@ -42,9 +41,8 @@ fn a_groups_offset_is_never_below_the_mirrors_start_if_the_source_deletes_up_to_
                 *source.group("g").offsets.get_mut("in").unwrap() += 1;
             }
         }));
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     let mut client = linked.node.connect();
     // The first copy may begin at a later start than the first round has seen.
@@ -59,13 +57,12 @@ fn a_groups_offset_is_never_below_the_mirrors_start_if_the_source_deletes_up_to_
 
 #[test]
 fn clients_of_a_linked_group_wait_until_the_promotion_and_its_offsets_have_no_leader_epoch() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a", "b"]);
         source.group("g").offsets.insert("in", 1);
         source.group("other").offsets.insert("in", 2);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     let (mut client, topic, linked_group) = (linked.node.connect(), name("in"), group("g"));
     let request = m::OffsetFetchRequest::default().with_group_id(linked_group.clone()).with_topics(None);
@@ -87,7 +84,7 @@ fn clients_of_a_linked_group_wait_until_the_promotion_and_its_offsets_have_no_le
 
 #[test]
 fn promote_names_what_is_missing_and_verify_finds_a_write_that_comes_later() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a"]);
         source.log("UNLINKED", 0);
         for name in ["g-member", "g-outside", "g-unstable"] {
@@ -97,9 +94,8 @@ fn promote_names_what_is_missing_and_verify_finds_a_write_that_comes_later() {
         source.group("g-outside").offsets.insert("UNLINKED", 0);
         source.group("g-unstable").is_unstable = true;
         source.group("g-without-offsets").has_members = true;
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     let refusal = linked.run("promote --timeout 0").unwrap_err();
     for why in [r#""g-member" has members"#, "offsets in UNLINKED", r#""g-unstable" has offsets in an open"#] {

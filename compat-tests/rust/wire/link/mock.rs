@@ -14,10 +14,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages::{self as m, ApiKey};
 use kafka_protocol::protocol::{Encodable, Request, StrBytes, decode_request_header_from_buffer};
-use kafka_protocol::records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType};
+use kafka_protocol::records::{Compression, Record};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::client::{NOBODY, Writer, batch, now_ms};
+use crate::client::{NOBODY, Writer, batch, encode, record};
+use crate::harness::port;
+use crate::requests::text;
 
 const VERSIONS: [(ApiKey, i16); 9] = [
     (ApiKey::ApiVersions, 3),
@@ -69,23 +71,13 @@ impl Log {
 
     pub fn finish(&mut self, producer: i64, is_commit: bool) {
         let marker = Record {
-            transactional: true,
             control: true,
             partition_leader_epoch: 57,
-            producer_id: producer,
-            producer_epoch: 0,
-            timestamp_type: TimestampType::Creation,
-            offset: 0,
-            sequence: -1,
-            timestamp: now_ms(),
             key: Some(vec![0, 0, 0, u8::from(is_commit)].into()),
             value: Some(vec![0; 6].into()),
-            headers: Default::default(),
-            delete_horizon: false,
+            ..record(Writer { id: producer, epoch: 0, transactional: true }, -1, 0, None)
         };
-        let mut bytes = BytesMut::new();
-        let options = RecordEncodeOptions { version: 2, compression: Compression::None };
-        RecordBatchEncoder::encode(&mut bytes, &[marker], &options).unwrap();
+        let bytes = encode([marker], Compression::None);
         let (offset, first) = (self.push(&bytes), self.open.remove(&producer));
         self.aborted.extend(first.filter(|_| !is_commit).map(|first| (producer, first, offset)));
     }
@@ -147,10 +139,6 @@ pub struct Data {
     /// The APIs that it serves only up to an older version.
     pub versions: Vec<(ApiKey, i16)>,
     pub hook: Option<Hook>,
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }
 
 fn answer<R: Request>(mut body: Bytes, version: i16, respond: impl FnOnce(R) -> R::Response) -> BytesMut {
@@ -320,7 +308,7 @@ pub struct Mock {
 
 impl Mock {
     pub fn start() -> Self {
-        let (listener, data) = (TcpListener::bind(crate::client::port()).unwrap(), Arc::<Mutex<Data>>::default());
+        let (listener, data) = (TcpListener::bind(port()).unwrap(), Arc::<Mutex<Data>>::default());
         let (address, shared) = (listener.local_addr().unwrap(), Arc::downgrade(&data));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten().take_while(|_| shared.strong_count() > 0) {

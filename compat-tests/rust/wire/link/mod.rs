@@ -12,23 +12,21 @@ mod records;
 mod settings;
 mod slow;
 
-use std::process::Command;
 use std::time::Instant;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use kafka_protocol::messages as m;
 use serde_json::Value;
 
-use crate::client::{Broker, Client, page_of, records_of, until};
+use crate::client::{Client, batches_of, records_of};
 use crate::fetching::fetch_bytes;
+use crate::harness::http::json_page;
+use crate::harness::{Broker, Cluster, is_foreign, katomic, port, until};
 use crate::offsets::list;
+use crate::requests::{TOPIC, name, new_topic};
 use mock::{Data, Mock};
 
 pub const CREATE: &str = "create --topics [a-z].* --groups g.*";
-
-fn name(topic: &str) -> m::TopicName {
-    m::TopicName(topic.to_owned().into())
-}
 
 fn group(group: &str) -> m::GroupId {
     m::GroupId(group.to_owned().into())
@@ -36,14 +34,12 @@ fn group(group: &str) -> m::GroupId {
 
 /// Runs `katomic link`. Returns all its output, as an error if it fails.
 pub fn command(admin: &str, words: &str) -> Result<String, String> {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    let output = command.args(["link", "--admin-addr", admin]).args(words.split(' ')).output().unwrap();
-    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    if output.status.success() { Ok(text) } else { Err(text) }
+    let output = katomic(&format!("link --admin-addr {admin} {words}")).run();
+    if output.is_ok { Ok(output.text()) } else { Err(output.text()) }
 }
 
 pub fn status(admin: &str) -> Value {
-    page_of(admin, "/v1/link").and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
+    json_page(admin, "/v1/link").unwrap_or_default()
 }
 
 /// Waits until a round has ended that began after this call.
@@ -69,14 +65,12 @@ fn bounds(client: &mut Client, topic: &str) -> (i64, i64) {
 fn batches_from(client: &mut Client, topic: &str, mut from: i64) -> Vec<Bytes> {
     let (end, mut batches) = (bounds(client, topic).1, Vec::new());
     while from < end {
-        let mut bytes = fetch_bytes(client, &name(topic), 0, from);
+        let bytes = fetch_bytes(client, &name(topic), 0, from);
         assert!(!bytes.is_empty(), "a consumer does not get beyond offset {from}, and the end is {end}");
-        while !bytes.is_empty() {
-            let number = |at: usize| i32::from_be_bytes(bytes[at..at + 4].try_into().unwrap());
-            assert!(number(57) > 0, "a batch without records was served");
-            from = i64::from_be_bytes(bytes[..8].try_into().unwrap()) + i64::from(number(23)) + 1;
-            let length = 12 + number(8) as usize;
-            batches.push(bytes.split_to(length));
+        for (next, batch) in batches_of(bytes) {
+            assert!((&batch[57..]).get_i32() > 0, "a batch without records was served");
+            batches.push(batch);
+            from = next;
         }
     }
     batches
@@ -98,7 +92,7 @@ struct Linked {
 impl Linked {
     /// Fills the source, and creates the link.
     fn start(settings: &[&str], fill: impl FnOnce(&mut Data)) -> Option<Self> {
-        let source = std::env::var("BOOTSTRAP").is_err().then(Mock::start)?;
+        let source = (!is_foreign()).then(Mock::start)?;
         fill(&mut source.data());
         let linked = Self { node: Broker::start_with(&[&[&*source.setting()], settings].concat()), source };
         assert!(linked.run(CREATE).unwrap().contains("ACLs"));

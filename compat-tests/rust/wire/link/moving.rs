@@ -6,12 +6,9 @@ use serde_json::json;
 
 use super::*;
 use crate::changing::{SET, change};
-use crate::client::{NOBODY, batch, now_ms, port};
-use crate::cluster::Cluster;
+use crate::client::{NOBODY, batch, now_ms};
 use crate::compacting::keyed;
-use crate::producing::produce;
 use crate::send_order::{SEND, Sender};
-use crate::settings::TOPIC;
 use crate::{atomic, members, registry, retention};
 
 #[test]
@@ -23,7 +20,7 @@ fn a_service_moves_from_three_katomic_nodes_although_their_leader_is_killed() {
         Sender::over(client, &crate::transactions::transactional_id(), true).transact(&topic, value, is_commit);
     };
     transact(&source, "a", true);
-    let node = Broker::start_with(&[&format!("katomic.link.bootstrap.servers={}", source.addrs.join(","))]);
+    let node = Broker::start_with(&[&format!("katomic.link.bootstrap.servers={}", source.kafka_addresses().join(","))]);
     let admin = node.admin().unwrap();
     command(admin, &format!("create --topics {} --groups g", &**topic)).unwrap();
     await_round(admin);
@@ -34,14 +31,14 @@ fn a_service_moves_from_three_katomic_nodes_although_their_leader_is_killed() {
     let committed = source.connect(source.await_leader()).unwrap().ask(&commit, 8).unwrap();
     assert_eq!(committed.topics[0].partitions[0].error_code, 0);
     command(admin, "promote").unwrap();
-    let verify = format!("verify --source {} --bootstrap {}", source.addrs.join(","), node.addr());
+    let verify = format!("verify --source {} --bootstrap {}", source.kafka_addresses().join(","), node.addr());
     assert!(command(admin, &verify).unwrap().contains("Compared 2 records"));
     let mut client = node.connect();
     assert_eq!(
         (read(&mut client, &topic).join(" "), members::committed(&mut client, &group("g"), &topic)),
         ("0:a 4:b".into(), (0, 5))
     );
-    assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["c"]))], 9)[0].base_offset, 6);
+    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["c"])).base_offset, 6);
     assert!(command(admin, CREATE).unwrap_err().contains("delete that first"));
     command(admin, "delete").unwrap();
     assert!(command(admin, "status").unwrap_err().contains("has no link"));
@@ -50,27 +47,22 @@ fn a_service_moves_from_three_katomic_nodes_although_their_leader_is_killed() {
 
 #[test]
 fn a_topic_that_is_created_again_on_a_source_with_topic_ids_stops_even_if_its_mirror_is_empty() {
-    let Some(source) = std::env::var("BOOTSTRAP").is_err().then(Broker::start) else { return };
+    let Some(source) = Broker::own(&[]) else { return };
     let topic = source.topic_with(1, &[SEND, ("retention.ms", "12345678")]);
     let node = Broker::start_with(&[&format!("katomic.link.bootstrap.servers={}", source.addr())]);
     let admin = node.admin().unwrap();
     command(admin, CREATE).unwrap();
     await_round(admin);
-    let katomic = |at: &Broker, words: &str| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        let output = command.args(["topic", words, topic.as_str(), "-b", at.addr()]).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
+    let on_topic = |at: &Broker, verb: &str| katomic("topic").args([verb, &topic, "-b", at.addr()]).run().ok();
     assert!(node.page(&format!("/v1/overview/topic?name={}", &**topic)).unwrap().1.contains("12345678"));
     command(admin, "pause").unwrap();
-    katomic(&source, "delete");
-    katomic(&source, "create");
+    on_topic(&source, "delete");
+    on_topic(&source, "create");
     command(admin, "resume").unwrap();
     await_status(admin, "stopped", "it was created again on the source");
     assert!(command(admin, "delete").unwrap_err().contains("--with-topics"));
     assert!(command(admin, "delete --with-topics").unwrap().contains("its 1 topics"));
-    katomic(&node, "create");
+    on_topic(&node, "create");
     assert!(command(admin, CREATE).unwrap_err().contains("exists here already"));
 }
 
@@ -81,7 +73,7 @@ fn clients_cannot_change_a_mirror_or_create_a_topic_of_the_link() {
     let Some(linked) = Linked::start(&[&listener], |source| _ = source.log("in", 0).write(&["a"])) else { return };
     linked.await_round();
     let (mut client, topic, refused) = (linked.node.connect(), name("in"), E::PolicyViolation.code());
-    assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["b"]))], 9)[0].error_code, refused);
+    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["b"])).error_code, refused);
     let mut producer = Sender::new(&linked.node, true).producer;
     assert_eq!(producer.produce(&topic, batch(producer.writer, 0, &["b"]), 12).0, refused);
     let reply = atomic::post(&http, &[], &json!({ "records": [{ "topic": "in", "value": "b" }] }).to_string()).unwrap();
@@ -91,9 +83,7 @@ fn clients_cannot_change_a_mirror_or_create_a_topic_of_the_link() {
     let more = m::create_partitions_request::CreatePartitionsTopic::default().with_name(topic).with_count(2);
     let more = m::CreatePartitionsRequest::default().with_topics(vec![more.with_assignments(None)]);
     assert_eq!(client.ask(&more, 3).unwrap().results[0].error_code, refused);
-    let new = m::create_topics_request::CreatableTopic::default().with_name(name("new")).with_num_partitions(1);
-    let new = m::CreateTopicsRequest::default().with_topics(vec![new.with_replication_factor(1)]);
-    assert_eq!(client.ask(&new, 7).unwrap().topics[0].error_code, refused);
+    assert_eq!(client.create_topic(new_topic("new", 1)), refused);
     assert_eq!(linked.read("in"), ["0:a"]);
     assert!(linked.run(CREATE).unwrap_err().contains("has a link already"));
     assert!(linked.node.page("/v1/overview/nodes").unwrap().1.contains(r#""state":"copying""#));
@@ -101,7 +91,7 @@ fn clients_cannot_change_a_mirror_or_create_a_topic_of_the_link() {
 
 #[test]
 fn create_refuses_a_bad_pattern_a_node_without_a_source_and_a_cluster_below_its_feature_level() {
-    let Some(plain) = std::env::var("BOOTSTRAP").is_err().then(Broker::start) else { return };
+    let Some(plain) = Broker::own(&[]) else { return };
     let admin = plain.admin().unwrap();
     assert!(command(admin, "create --topics * --groups g").unwrap_err().contains(".* stands for any text"));
     assert!(command(admin, CREATE).unwrap_err().contains("katomic.link.bootstrap.servers"));
@@ -113,7 +103,7 @@ fn create_refuses_a_bad_pattern_a_node_without_a_source_and_a_cluster_below_its_
 #[test]
 fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_promotion() {
     let http = port();
-    let Some(linked) = Linked::start(&[&registry::LISTENER.replace("{http}", &http)], |source| {
+    let prepare = |source: &mut Data| {
         // The second record has lost a race for offset 0.
         for (subject, seq, id) in [("a", 0, 1), ("lost", 0, 2), ("b", 2, 7)] {
             let key =
@@ -125,9 +115,8 @@ fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_p
             source.log("_schemas", 0).push(&keyed(now_ms(), Compression::None, &[record]));
         }
         source.set("_schemas", "cleanup.policy", "compact");
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[&registry::LISTENER.replace("{http}", &http)], prepare) else { return };
     linked.await_round();
     assert_eq!(registry::decided(&http, "GET /subjects", &[], "").ok(), json!(["a", "b"]));
     assert_eq!(registry::register(&http, "b", "b"), 7, "a schema that is known needs no write");
@@ -135,6 +124,9 @@ fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_p
     assert_eq!(refused.code(), registry::NOT_PERMITTED);
     linked.run("promote --force").unwrap();
     let client = &mut linked.node.connect();
-    assert!(registry::write_tombstone(client) != 0 && registry::delete_topic(client) != 0, "the topic stays protected");
+    assert!(
+        registry::write_tombstone(client) != 0 && client.delete_topic("_schemas") != 0,
+        "the topic stays protected"
+    );
     assert_eq!([registry::register(&http, "a", "a"), registry::register(&http, "c", "c")], [1, 8]);
 }

@@ -7,13 +7,12 @@ use crate::members;
 
 #[test]
 fn partitions_that_are_behind_and_serve_nothing_do_not_take_the_others_share_of_a_fetch() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         (0..70).for_each(|partition| _ = source.log("held", partition).send(9, "open"));
         (0..5).for_each(|partition| source.log("hidden", partition).end += 1);
         source.log("in", 6);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_status("blockers", "waits for a transaction");
     let mut client = linked.node.connect();
     for end in [10, 20] {
@@ -26,20 +25,16 @@ fn partitions_that_are_behind_and_serve_nothing_do_not_take_the_others_share_of_
 
 #[test]
 fn mirrors_follow_their_log_starts_while_no_round_ends_and_a_stop_is_a_finding_in_health() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         for topic in ["troubled", "unread", "read"] {
             (0..6).for_each(|_| _ = source.log(topic, 0).write(&["v"]));
         }
         source.set("read", "segment.bytes", "100");
         source.group("g").offsets.insert("read", 2);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
-    let cluster_status = || {
-        let words = ["cluster", "--admin-addr", linked.admin(), "status"];
-        Command::new(env!("CARGO_BIN_EXE_katomic")).args(words).output().unwrap().status.success()
-    };
+    let cluster_status = || katomic("cluster").admin(linked.admin()).arg("status").run().is_ok;
     let await_starts = |wanted: [i64; 2]| {
         until("the starts follow", || ["unread", "read"].map(|it| bounds(&mut linked.node.connect(), it).0) == wanted);
     };
@@ -59,14 +54,13 @@ fn mirrors_follow_their_log_starts_while_no_round_ends_and_a_stop_is_a_finding_i
 
 #[test]
 fn an_older_redpanda_is_copied_and_one_that_is_too_old_stops_the_link() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.versions = vec![(ApiKey::Metadata, 7), (ApiKey::ListGroups, 3)];
         source.log("in", 0).write(&["a"]);
         source.group("g").offsets.insert("in", 1);
         source.group("g").has_members = true;
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_status("blockers", "has members on the source");
     linked.source.data().group("g").has_members = false;
     linked.run("promote").unwrap();
@@ -79,15 +73,14 @@ fn an_older_redpanda_is_copied_and_one_that_is_too_old_stops_the_link() {
 
 #[test]
 fn the_patterns_change_in_place_but_take_nothing_that_is_this_clusters_own() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         for topic in ["in", "MISSED", "unwanted"] {
             source.log(topic, 0).write(&["a"]);
         }
         source.group("g").offsets.extend([("in", 1), ("MISSED", 1)]);
         source.group("g2").offsets.insert("in", 1);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     linked.await_status("blockers", "offsets in MISSED");
     assert_eq!(members::commit(&mut linked.node.connect(), &group("own"), &name("in"), 0), 0);

@@ -5,9 +5,7 @@ use kafka_protocol::records::Compression;
 use super::mock::Mock;
 use super::*;
 use crate::client::{NOBODY, batch, batch_of, now_ms, patched};
-use crate::cluster::Cluster;
 use crate::compacting::keyed;
-use crate::producing::produce;
 use crate::send_order::Sender;
 
 /// Leaves out the leader epoch.
@@ -18,7 +16,7 @@ fn comparable(batch: &Bytes) -> Vec<u8> {
 #[test]
 fn batches_keep_their_offsets_and_bytes_and_no_filler_is_served_from_memory_or_from_files() {
     let large = "x".repeat(70_000);
-    let Some(mut linked) = Linked::start(&["message.max.bytes=2000"], |source| {
+    let prepare = |source: &mut Data| {
         let log = source.log("in", 0);
         for value in ["a", &large, "b", &large] {
             log.send(1, value);
@@ -30,16 +28,14 @@ fn batches_keep_their_offsets_and_bytes_and_no_filler_is_served_from_memory_or_f
         log.write(&["d", "e"]);
         source.set("in", "message.timestamp.type", "LogAppendTime");
         source.set("in", "retention.ms", "1");
-    }) else {
-        return;
     };
+    let Some(mut linked) = Linked::start(&["message.max.bytes=2000"], prepare) else { return };
     linked.await_round();
     let all = linked.source.data().log("in", 0).batches.clone();
     for is_in_files in [false, true] {
         if is_in_files {
             linked.node.terminate();
-            let mut check = Command::new(env!("CARGO_BIN_EXE_katomic"));
-            assert!(check.arg("check").arg(linked.node.data_dir().unwrap()).output().unwrap().status.success());
+            katomic("check").arg(linked.node.data_dir().unwrap()).run().ok();
             linked.node.restart();
         }
         let mut client = linked.node.connect();
@@ -66,7 +62,7 @@ fn an_aborted_transaction_does_not_arrive_although_the_leader_changes_while_it_i
         data.batches_max = Some(1);
     }
     let leader = cluster.await_leader();
-    let admin = cluster.admin[leader % 3].clone();
+    let admin = cluster.nodes[leader % 3].admin.clone();
     command(&admin, CREATE).unwrap();
     await_status(&admin, "blockers", "a transaction that is open on the source at offset 5");
     assert_eq!(bounds(&mut cluster.connect(cluster.await_leader()).unwrap(), "in"), (0, 1), "no log ends with a gap");
@@ -97,19 +93,15 @@ fn a_mirror_starts_where_its_source_does_also_inside_a_batch_and_after_a_restart
         (empty.start, empty.end) = (7, 7);
     }
     let leader = cluster.await_leader();
-    command(&cluster.admin[leader - 1], CREATE).unwrap();
-    await_round(&cluster.admin[leader - 1]);
+    command(&cluster.node(leader).admin, CREATE).unwrap();
+    await_round(&cluster.node(leader).admin);
     let other = leader % 3 + 1;
     cluster.restart(other, &[]);
-    until("the restarted node leads", || {
-        let words = ["cluster", "--admin-addr", &cluster.admin[leader - 1], "transfer", "--to", &other.to_string()];
-        Command::new(env!("CARGO_BIN_EXE_katomic")).args(words).output().unwrap();
-        cluster.leader() == Some(other)
-    });
+    cluster.transfer(leader, other);
     let mut client = cluster.connect(other).unwrap();
     assert_eq!((bounds(&mut client, "in"), bounds(&mut client, "empty")), ((START, START + 1), (7, 7)));
     assert_eq!(read(&mut client, "in"), [format!("{START}:kept")]);
-    assert_eq!(status(&cluster.admin[other - 1])["missed_records"], 0);
+    assert_eq!(status(&cluster.node(other).admin)["missed_records"], 0);
 }
 
 #[test]
@@ -135,15 +127,14 @@ fn a_mirror_follows_the_sources_retention_and_counts_what_a_paused_link_has_miss
 
 #[test]
 fn a_throttled_source_makes_the_link_wait_and_an_empty_batch_at_the_end_becomes_a_marker() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a"]);
         let emptied = &batch(NOBODY, -1, &["gone", "gone"])[..61];
         let emptied = patched(&[&emptied[..8], &49_i32.to_be_bytes(), &emptied[12..]].concat().into(), 57, &[0; 4]);
         source.log("in", 0).push(&emptied);
         source.batches_max = Some(0);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_status("blockers", "has not got the offsets 0 to 2 yet");
     assert_eq!((status(linked.admin())["lag_records"].as_i64(), linked.read("in").len()), (Some(3), 0));
     assert_eq!(linked.node.metric("katomic_link_lag_records"), Some(3.0));
@@ -172,15 +163,15 @@ fn a_local_producer_with_the_id_of_a_copied_one_is_no_retry_and_its_abort_hides_
 #[test]
 fn compaction_of_a_mirror_keeps_keys_that_equal_those_of_markers_and_verify_compares_each_keys_last_record() {
     let record = |key, value| keyed(now_ms(), Compression::None, &[(Some(key), Some(value))]);
-    let Some(linked) = Linked::start(&["log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0"], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0);
         source.set("in", "cleanup.policy", "compact");
-    }) else {
-        return;
     };
+    let settings = ["log.cleaner.backoff.ms=100", "log.cleaner.min.cleanable.ratio=0"];
+    let Some(linked) = Linked::start(&settings, prepare) else { return };
     linked.await_round();
     let small = [("segment.bytes", crate::changing::SET, Some("100"))];
-    assert_eq!(crate::changing::change(&mut linked.node.connect(), crate::settings::TOPIC, "in", &small, 1), 0);
+    assert_eq!(crate::changing::change(&mut linked.node.connect(), TOPIC, "in", &small, 1), 0);
     {
         let mut data = linked.source.data();
         let log = data.log("in", 0);
@@ -193,6 +184,6 @@ fn compaction_of_a_mirror_keeps_keys_that_equal_those_of_markers_and_verify_comp
     until("the mirror is compacted", || linked.read("in") == ["1:zero", "4:one", "10:new", "13:last"]);
     assert!(linked.verify().unwrap().contains("Compared 4 records"));
     linked.run("promote --force").unwrap();
-    assert_eq!(produce(&mut linked.node.connect(), &name("in"), vec![(0, record("k", "own"))], 9)[0].base_offset, 15);
+    assert_eq!(linked.node.connect().produce(&name("in"), record("k", "own")).base_offset, 15);
     linked.verify().unwrap();
 }

@@ -16,13 +16,12 @@ use crate::send_order::Sender;
 #[ignore = "scripts/test.sh --full"]
 fn a_tombstone_that_comes_and_goes_while_the_link_is_paused_stops_the_partition() {
     let record = |key, value| keyed(now_ms(), Compression::None, &[(Some(key), value)]);
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).push(&record("deleted", Some("old")));
         source.set("in", "cleanup.policy", "compact");
         source.set("in", "delete.retention.ms", "1000");
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     linked.await_round();
     linked.run("pause").unwrap();
     linked.source.data().log("in", 0).push(&record("deleted", None));
@@ -39,12 +38,11 @@ fn a_tombstone_that_comes_and_goes_while_the_link_is_paused_stops_the_partition(
 #[test]
 #[ignore = "scripts/test.sh --full"]
 fn offsets_older_than_their_retention_survive_the_promotion_and_a_transaction_replaces_them() {
-    let Some(linked) = Linked::start(&["offsets.retention.minutes=1"], |source| {
+    let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a", "b"]);
         source.group("g").offsets.insert("in", 1);
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&["offsets.retention.minutes=1"], prepare) else { return };
     linked.await_round();
     let commit = |of| assert_eq!(members::commit(&mut linked.node.connect(), &group(of), &name("in"), 0), 0);
     let await_expiry = |of| {
@@ -70,7 +68,7 @@ fn offsets_older_than_their_retention_survive_the_promotion_and_a_transaction_re
 #[test]
 #[ignore = "scripts/test.sh --full"]
 fn a_first_copy_that_takes_longer_than_the_source_keeps_tombstones_is_compared_and_promoted() {
-    let Some(linked) = Linked::start(&[], |source| {
+    let prepare = |source: &mut Data| {
         for key in 0..70 {
             source.log("in", 0).end += 1;
             source.log("in", 0).push(&keyed(now_ms(), Compression::None, &[(Some(&key.to_string()), Some("v"))]));
@@ -81,9 +79,8 @@ fn a_first_copy_that_takes_longer_than_the_source_keeps_tombstones_is_compared_a
         source.hook = Some(Box::new(|source, key, _| {
             source.batches_max = source.batches_max.map(|most| if key == m::ApiKey::Fetch { 0 } else { most })
         }));
-    }) else {
-        return;
     };
+    let Some(linked) = Linked::start(&[], prepare) else { return };
     sleep(Duration::from_secs(65));
     linked.source.data().batches_max = None;
     linked.run("promote").unwrap();

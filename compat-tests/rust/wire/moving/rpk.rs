@@ -4,13 +4,9 @@
 mod operations;
 mod registry;
 
-use std::io::Write;
-use std::process::{Command, Stdio};
-
 use serde_json::{Value, json};
 
-use crate::client::{Broker, until};
-use crate::cluster::Cluster;
+use crate::harness::{BUILT_BINARY, Broker, Cluster, katomic, port, until};
 
 /// A directory with a link named `rpk`, and the variables of its commands.
 struct Rpk {
@@ -21,7 +17,7 @@ struct Rpk {
 impl Rpk {
     fn new(variables: &[(&'static str, &str)]) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_katomic"), dir.path().join("rpk")).unwrap();
+        std::os::unix::fs::symlink(BUILT_BINARY, dir.path().join("rpk")).unwrap();
         Self { dir, variables: variables.iter().map(|(name, value)| (*name, value.to_string())).collect() }
     }
 
@@ -33,21 +29,12 @@ impl Rpk {
 
     /// Runs a shell's line after `rpk`. Returns the exit code and all output, with single spaces between columns.
     fn run(&self, line: &str, input: &str) -> (i32, String) {
-        let mut child = Command::new("sh")
-            .args(["-c", &format!("exec ./rpk {line} 2>&1")])
-            .current_dir(self.dir.path())
-            .env("XDG_CONFIG_HOME", self.dir.path().join("home"))
-            .envs(self.variables.clone())
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
-        // A command that fails may not read its input.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let lines = text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n");
-        (output.status.code().unwrap(), lines.collect())
+        let script = format!("exec \"$0\" {line} 2>&1");
+        let rpk = katomic("").binary("./rpk").wrapper(&["sh", "-c", &script]).current_dir(&self.dir);
+        let output =
+            rpk.env("XDG_CONFIG_HOME", self.dir.path().join("home")).envs(self.variables.clone()).run_with(input);
+        let lines = output.out.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n");
+        (output.code.unwrap(), lines.collect())
     }
 
     fn ok(&self, line: &str) -> String {
@@ -98,8 +85,8 @@ fn rpk_cluster_health_reports_a_down_node_in_its_output_and_exit_code() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
     let leader = cluster.await_leader();
     let follower = leader % 3 + 1;
-    let hosts = format!("{},{}", cluster.admin[follower - 1], cluster.admin[leader - 1]);
-    let rpk = Rpk::new(&[("RPK_ADMIN_HOSTS", &hosts), ("RPK_BROKERS", &cluster.addrs[0])]);
+    let hosts = format!("{},{}", cluster.node(follower).admin, cluster.node(leader).admin);
+    let rpk = Rpk::new(&[("RPK_ADMIN_HOSTS", &hosts), ("RPK_BROKERS", &cluster.node(1).kafka)]);
     rpk.shows("cluster health --watch --exit-when-healthy", "Healthy: true\nUnhealthy reasons: []\n");
     rpk.shows("cluster health -e --format json", "\"all_nodes\":[1,2,3]");
     rpk.shows("cluster info", "BROKERS\n=======\nID HOST PORT RACK\n1");
@@ -108,13 +95,13 @@ fn rpk_cluster_health_reports_a_down_node_in_its_output_and_exit_code() {
         let (code, output) = rpk.run("cluster health", "");
         code == 10 && output.contains("Healthy: false") && output.contains(&format!("Nodes down: [{follower}]"))
     });
-    rpk.fails(&format!("cluster health --api-urls {}", cluster.admin[follower - 1]), "(admin)");
+    rpk.fails(&format!("cluster health --api-urls {}", cluster.node(follower).admin), "(admin)");
 }
 
 #[test]
 fn rpk_flags_override_environment_variables_which_override_the_config_file() {
     let Some((_, broker)) = Rpk::with_node(&[]) else { return };
-    let (good, closed) = (broker.addr(), crate::client::port());
+    let (good, closed) = (broker.addr(), port());
     let rpk = Rpk::new(&[("RPK_SASL_MECHANISM", "")]);
     rpk.write("rpk.yaml", &format!("rpk:\n  kafka_api:\n    brokers: ['{good}']\n"));
     rpk.ok("topic list --config rpk.yaml");

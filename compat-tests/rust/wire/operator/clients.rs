@@ -13,8 +13,10 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderP
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::load::{keyed, padded};
-use super::site::{Site, found, name};
+use super::site::Site;
 use crate::client::Writer;
+use crate::harness::found;
+use crate::requests::name;
 use crate::send_order::Read;
 use crate::{fetching, members, producing};
 

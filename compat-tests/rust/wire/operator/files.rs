@@ -4,8 +4,9 @@ use kafka_protocol::messages as m;
 
 use super::site::{Site, ask};
 use super::walk::Cluster;
-use crate::client::until;
-use crate::settings::{TOPIC, described};
+use crate::harness::until;
+use crate::requests::TOPIC;
+use crate::settings::described;
 
 const REDPANDA: &str = "redpanda start --config redpanda.yaml";
 
@@ -76,9 +77,9 @@ fn removing_sasl_from_the_config_file_fails_startup_and_names_the_override_flag(
         site.page(0, "/v1/overview/entries").is_some_and(|page| page.contains("protections"))
     });
     site.with_file("node.toml", Some(""), words);
-    until("the node stops", || site.has_failed(0));
+    until("the node stops", || site.machines[0].has_failed());
     let flag = "--set listener.security.protocol.map=PLAINTEXT";
-    assert!(site.log(0).contains(flag), "{}", site.log(0));
+    assert!(site.machines[0].log().contains(flag), "{}", site.machines[0].log());
     site.launch(0, &format!("{words} {flag}"));
     assert!(site.is_open());
 }

@@ -1,9 +1,9 @@
 //! A prefix of the store holds one history, and a restore makes one cluster.
 
 use super::losses::{BOTH, ORDERS};
-use super::site::{Site, copy, found, paths};
+use super::site::Site;
 use super::walk::Cluster;
-use crate::client::until;
+use crate::harness::{copy, found, paths, until};
 
 #[test]
 fn a_rolled_back_data_directory_writes_nothing_to_the_object_store_until_it_is_forked() {
@@ -15,7 +15,7 @@ fn a_rolled_back_data_directory_writes_nothing_to_the_object_store_until_it_is_f
     site.load.lock().write(10);
     site.await_restore(0);
     let prefix = site.prefix();
-    site.erase(0);
+    site.machines[0].erase();
     std::fs::rename(site.path("earlier"), site.path("data-0")).unwrap();
     std::fs::remove_dir_all(prefix.join("tenures")).unwrap();
     let objects = paths(&prefix);
@@ -48,7 +48,7 @@ fn restore_each_of_two_histories(before_its_tenure: impl Fn(&mut Site)) {
         site.load.lock().write(count);
         site.await_restore(0);
         tenures.push((marker.file_name().unwrap().display().to_string(), site.expected(0)));
-        site.erase(0);
+        site.machines[0].erase();
         if count == 9 {
             std::fs::rename(site.path("earlier"), site.path("data-0")).unwrap();
             site.load.lock().written = earlier.clone();
@@ -62,7 +62,7 @@ fn restore_each_of_two_histories(before_its_tenure: impl Fn(&mut Site)) {
         site.run(&format!("restore --from store --data-dir data-0 --history {tenure}")).unwrap();
         site.launch(0, "serve");
         assert_eq!(site.content(0, ORDERS), expected);
-        site.erase(0);
+        site.machines[0].erase();
     }
 }
 
@@ -89,7 +89,7 @@ fn a_restore_detects_two_diverged_histories_even_if_their_uploads_do_not_overlap
 fn a_backup_that_was_restored_on_three_nodes_does_not_become_three_clusters() {
     let mut site = Site::filled(&[0], "");
     site.await_restore(0);
-    site.erase(0);
+    site.machines[0].erase();
     for node in 0..3 {
         site.run(&format!("restore --from store --data-dir data-{node} --node-id {node}")).unwrap();
     }
@@ -97,10 +97,10 @@ fn a_backup_that_was_restored_on_three_nodes_does_not_become_three_clusters() {
     site.await_ready(0);
     [1, 2].into_iter().for_each(|node| site.start(node, BOTH, &[0, 1, 2]));
     for node in [1, 2] {
-        until("a second cluster stops", || site.has_failed(node));
-        assert!(site.log(node).contains("belongs to cluster"), "{}", site.log(node));
+        until("a second cluster stops", || site.machines[node].has_failed());
+        assert!(site.machines[node].log().contains("belongs to cluster"), "{}", site.machines[node].log());
     }
-    site.erase(1);
+    site.machines[1].erase();
     site.start(1, BOTH, &[0, 1, 2]);
     site.add(1);
     site.lead(1);

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages as m;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::protocol::Request;
-use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::one_round::Sessions;
-use super::site::{ask, found, name};
+use super::site::ask;
 use super::walk::{NO_RECORD, Partition};
-use crate::client::{Writer, batch};
+use crate::client::{Writer, keyed_by};
+use crate::harness::found;
 use crate::producing;
+use crate::requests::name;
 
 /// The writers that take turns while the load is on.
 const WRITERS: [fn(&mut State) -> Option<()>; 4] =
@@ -77,9 +77,7 @@ impl State {
     }
 
     pub fn log_end(&mut self, (topic, partition): Partition) -> usize {
-        let latest = ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(-1);
-        let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![latest]);
-        let list = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
+        let list = crate::offsets::request(&name(topic), partition, -1);
         let listed = found("ListOffsets", || self.ask(&list, 4, |it| it.topics[0].partitions[0].error_code));
         listed.topics[0].partitions[0].offset as usize
     }
@@ -150,11 +148,5 @@ pub fn keyed(writer: Writer, sequence: i32, number: u64) -> bytes::Bytes {
 
 /// The same, with this many more zeros before the number in its value.
 pub fn padded(writer: Writer, sequence: i32, number: u64, zeros: usize) -> bytes::Bytes {
-    let value = format!("{}{number:0192}", "0".repeat(zeros));
-    let mut records = RecordBatchDecoder::decode(&mut batch(writer, sequence, &[&value])).unwrap().records;
-    records[0].key = Some(number.to_be_bytes().to_vec().into());
-    let (mut out, options) =
-        (bytes::BytesMut::new(), RecordEncodeOptions { version: 2, compression: Compression::None });
-    RecordBatchEncoder::encode(&mut out, &records, &options).unwrap();
-    out.freeze()
+    keyed_by(writer, sequence, number.to_be_bytes(), &format!("{}{number:0192}", "0".repeat(zeros)))
 }

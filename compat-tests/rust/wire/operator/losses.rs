@@ -1,13 +1,13 @@
 //! Ordinary operations beside tiering, and a store that is unmounted, moved or loses objects.
 
-use super::site::{Site, found, paths};
+use super::site::Site;
 use super::walk::steps::{ARCHIVED, DELETED_ON_DISABLE, TIERED};
 use super::walk::{Cluster, NodeSettings, Partition};
-use crate::client::until;
+use crate::harness::{copy, found, paths, until};
+use crate::requests::{EARLIEST_LOCAL, name};
 
 pub const BOTH: NodeSettings = NodeSettings { is_tiering: true, backup_seconds: Some(86_400), is_upgraded: true };
 pub const ORDERS: Partition = ("orders", 0);
-const EARLIEST_LOCAL: i64 = -4;
 /// Five records fill a segment.
 const SEALED: i64 = 10;
 
@@ -94,7 +94,7 @@ fn an_unmounted_store_blocks_backups_across_a_restart_until_it_is_remounted() {
     let mut site = Site::filled(&[0], TIERED);
     site.set_mounted(false);
     site.load.lock().write(1);
-    until("the backup fails", || site.log(0).contains("the log cannot be backed up"));
+    until("the backup fails", || site.machines[0].log().contains("the log cannot be backed up"));
     // An upload that had begun before the folder was replaced ends in the new one, and counts as failed.
     let begun = paths(&site.store);
     assert!(begun.len() <= 1, "{begun:?}");
@@ -137,7 +137,7 @@ fn a_partly_copied_object_store_blocks_archiving_until_the_copy_is_complete() {
     assert_eq!(site.metric("katomic_archive_blocked{reason=\"store\"}"), Some(1.0));
     // The first base and the log may still have the records.
     assert!(!site.health().is_backed_up || site.restore(&[ORDERS]).unwrap()[&ORDERS] == site.expected(0));
-    super::site::copy(&old, &site.prefix().join("data"));
+    copy(&old, &site.prefix().join("data"));
     site.restart(BOTH);
     site.await_restore(0);
     assert!(site.health().is_healthy);
@@ -192,7 +192,7 @@ fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
     site.start(0, BOTH, &[0]);
     site.create_topic(ORDERS.0, TIERED);
     site.grow_topic(ORDERS.0, 200);
-    let (topic, record) = (super::site::name(ORDERS.0), batch(NOBODY, -1, &[&"0".repeat(800)]));
+    let (topic, record) = (name(ORDERS.0), batch(NOBODY, -1, &[&"0".repeat(800)]));
     for offset in 0..=1_000 {
         let parts = (0..200).map(|partition| (partition, record.clone())).collect();
         assert!(crate::producing::produce(&mut site.client(), &topic, parts, 9).iter().all(|it| it.error_code == 0));
@@ -213,22 +213,17 @@ fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
     }
     site.restart(BOTH);
     until("the first audit", || site.health().is_backed_up);
-    let process = format!("/proc/{}", site.machines[0].process.as_ref().unwrap().id());
-    let peak_mib = || {
-        let status = std::fs::read_to_string(format!("{process}/status")).unwrap();
-        let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB")).unwrap();
-        kib.trim().parse::<u64>().unwrap() >> 10
-    };
-    let since_start = peak_mib();
-    std::fs::write(format!("{process}/clear_refs"), "5").unwrap();
-    let before = peak_mib();
+    let peak_mib = |site: &Site| site.machines[0].memory_bytes("VmHWM").unwrap() >> 20;
+    let since_start = peak_mib(&site);
+    std::fs::write(site.machines[0].proc_file("clear_refs"), "5").unwrap();
+    let before = peak_mib(&site);
     site.lose(&oldest);
     until("an audit finds the loss", || site.read(ORDERS, 0).is_empty() && !site.health().missing.is_empty());
     eprintln!(
         "peak MiB: {since_start} with the start and the first audit; {before} before and {} in the next",
-        peak_mib()
+        peak_mib(&site)
     );
-    assert!(peak_mib() < before + 200);
+    assert!(peak_mib(&site) < before + 200);
 }
 
 #[test]
@@ -269,7 +264,7 @@ fn nodes_of_the_second_release_that_have_skipped_segments_delete_none_during_the
         site.stop(node, true);
         site.start(node, BOTH, &[0, 1, 2]);
         site.await_ready(node);
-        until("the setting is off", || site.log(1).contains("turned a setting off"));
+        until("the setting is off", || site.machines[1].log().contains("turned a setting off"));
         site.lead(next_leader);
         site.write_archived();
         assert_eq!(site.content(next_leader, ORDERS), site.expected(SEALED));

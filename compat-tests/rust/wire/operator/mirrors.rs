@@ -3,7 +3,8 @@
 use super::losses::BOTH;
 use super::site::{MIRROR, Site};
 use super::walk::{Cluster, LinkStep, NO_RECORD};
-use crate::client::{now_ms, until};
+use crate::client::now_ms;
+use crate::harness::until;
 
 #[test]
 fn a_joining_node_gets_a_mirror_that_starts_at_a_high_offset_inside_a_batch() {

@@ -3,26 +3,22 @@
 //! Like the transactional producer, each writes one record to every partition. The last two also commit the record's
 //! number as their group's offset, which tells them the outcome after a failure.
 
-use std::net::TcpStream;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
-use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use kafka_protocol::messages::txn_offset_commit_request::{
-    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
-};
 use kafka_protocol::protocol::Request;
 use serde_json::json;
 
 use super::load::{State, keyed};
-use super::site::{found, name};
 use super::walk::Partition;
 use crate::client::{Client, NOBODY, Writer};
-use crate::{atomic, outbox, producing};
+use crate::harness::found;
+use crate::requests::{init_of, name};
+use crate::transactions::txn_commit_of;
+use crate::{atomic, members, producing};
 
 /// What a node needs for these writers, apart from the listener's address.
 pub const SETTINGS: &str = "--set outbox.fused.enabled=true --set katomic.txn.restartable.id.prefixes=restartable \
@@ -72,7 +68,7 @@ impl State {
     fn connect(&mut self, client_id: &'static str) -> Option<(Client, usize)> {
         let describe = m::DescribeGroupsRequest::default().with_groups(vec![m::GroupId("any".into())]);
         self.ask(&describe, 4, |it| it.groups[0].error_code)?;
-        let mut client = Client::over(TcpStream::connect(&self.brokers[self.leader]).ok()?).named(client_id);
+        let mut client = Client::connect(&self.brokers[self.leader])?.named(client_id);
         let hello = m::ApiVersionsRequest::default().with_client_software_name("librdkafka".into());
         ok(&mut client, &hello.with_client_software_version("2.12.1".into()), 3, |it| it.error_code)?;
         Some((client, self.leader))
@@ -107,9 +103,7 @@ impl State {
     fn restart_producer(&mut self) -> Option<i64> {
         self.sessions.restartable = None;
         let (mut client, _) = self.connect(RESTARTABLE)?;
-        let init =
-            m::InitProducerIdRequest::default().with_transactional_id(Some(m::TransactionalId(RESTARTABLE.into())));
-        let pair = ok(&mut client, &init.with_transaction_timeout_ms(60_000), 4, |it| it.error_code)?;
+        let pair = ok(&mut client, &init_of(&m::TransactionalId(RESTARTABLE.into()), 60_000), 4, |it| it.error_code)?;
         let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: true };
         let offset = committed(&mut client, RESTARTABLE)?;
         self.sessions.restartable = Some((client, writer, Default::default()));
@@ -134,10 +128,7 @@ impl State {
         }
         let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(id.clone()).with_group_id(group.clone());
         ok(client, &add.with_producer_id(producer).with_producer_epoch(epoch), 1, |it| it.error_code)?;
-        let offset = TxnOffsetCommitRequestPartition::default().with_committed_offset(self.number as i64);
-        let topic = TxnOffsetCommitRequestTopic::default().with_name(name(SOURCE)).with_partitions(vec![offset]);
-        let commit = m::TxnOffsetCommitRequest::default().with_transactional_id(id.clone()).with_group_id(group);
-        let commit = commit.with_producer_id(producer).with_producer_epoch(epoch).with_topics(vec![topic]);
+        let commit = txn_commit_of(&id, (writer.id, epoch), &group, &name(SOURCE), self.number as i64);
         ok(client, &commit, 3, |it| it.topics[0].partitions[0].error_code)?;
         let end = m::EndTxnRequest::default().with_transactional_id(id).with_committed(true);
         ok(client, &end.with_producer_id(producer).with_producer_epoch(epoch), 1, |it| it.error_code).map(drop)
@@ -163,21 +154,13 @@ impl State {
         let kept = self.sessions.fused.take().map(|(client, _)| client);
         let mut client = kept.or_else(|| Some(self.connect(FUSED)?.0))?;
         let group = m::GroupId(FUSED.into());
-        let join = m::JoinGroupRequest::default()
-            .with_group_id(group.clone())
+        let join = members::join(&group, "consumer", &Default::default(), &Default::default())
             .with_group_instance_id(Some(FUSED.into()))
-            .with_session_timeout_ms(30_000)
-            .with_rebalance_timeout_ms(1_000)
-            .with_protocol_type("consumer".into())
-            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("range".into())]);
+            .with_rebalance_timeout_ms(1_000);
         let joined = ok(&mut client, &join, 5, |it| it.error_code)?;
-        let assignment = SyncGroupRequestAssignment::default().with_member_id(joined.member_id.clone());
-        let sync = m::SyncGroupRequest::default()
-            .with_group_id(group.clone())
-            .with_group_instance_id(Some(FUSED.into()))
-            .with_generation_id(joined.generation_id)
-            .with_member_id(joined.member_id.clone())
-            .with_assignments(vec![assignment.with_assignment(outbox::assignment_of(&name(SOURCE)))]);
+        let assignment = members::assignment_of(&name(SOURCE), &[0]);
+        let sync = members::sync_of(&group, joined.generation_id, &joined.member_id, &assignment)
+            .with_group_instance_id(Some(FUSED.into()));
         ok(&mut client, &sync, 3, |it| it.error_code)?;
         let offset = committed(&mut client, FUSED)?;
         let commit = m::OffsetCommitRequest::default().with_group_id(group).with_group_instance_id(Some(FUSED.into()));

@@ -1,25 +1,21 @@
 //! The walk's operations, by the commands and requests that an operator uses.
 
-use std::process::Command;
-
 use kafka_protocol::ResponseError as E;
 use serde_json::Value;
 
 use super::residents::{KEPT, MOVED};
-use super::site::{MIRROR, SPARE, Site, ask, copy, found, name, paths};
+use super::site::{MIRROR, SPARE, Site, ask};
 use super::walk::{Batch, Cluster, Contents, Health, LinkStep, NO_RECORD, NodeSettings, Partition, pairs};
 use crate::changing::{DELETE, SET, change};
-use crate::client::{Client, until};
+use crate::client::Client;
+use crate::harness::{copy, found, paths, until};
+use crate::requests::{BROKER, EARLIEST, LATEST, TOPIC, name};
 use crate::send_order::Read;
-use crate::settings::{BROKER, TOPIC};
 use crate::{fetching, link, offsets, retention};
-
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 impl Site {
     fn offset(&self, node: usize, (topic, partition): Partition, which: i64) -> Option<i64> {
-        let mut client = Client::over(std::net::TcpStream::connect(&self.machines[node].kafka).ok()?);
+        let mut client = Client::connect(&self.machines[node].kafka)?;
         Some(offsets::list(&mut client, &name(topic), partition, which, 10)).filter(|it| it.0 == 0).map(|it| it.2)
     }
 
@@ -86,17 +82,13 @@ impl Cluster for Site {
 
     fn await_ready(&mut self, node: usize) {
         until("a node is ready", || {
-            assert!(!self.has_failed(node), "{}", self.log(node));
+            assert!(!self.machines[node].has_failed(), "{}", self.machines[node].log());
             self.page(node, "/v1/status/ready").is_some()
         });
     }
 
     fn stop(&mut self, node: usize, is_clean: bool) {
-        if let Some(process) = self.machines[node].process.as_mut().filter(|_| is_clean) {
-            assert!(Command::new("sh").args(["-c", "kill $0", &process.id().to_string()]).status().unwrap().success());
-            assert!(found("a node stops", || process.try_wait().unwrap()).success());
-        }
-        self.kill(node);
+        if is_clean { self.machines[node].terminate() } else { self.machines[node].kill() }
     }
 
     fn add(&mut self, node: usize) {
@@ -105,7 +97,7 @@ impl Cluster for Site {
 
     fn remove(&mut self, node: usize) {
         self.must(&format!("cluster remove {node} ADMIN"));
-        self.erase(node);
+        self.machines[node].erase();
     }
 
     fn lead(&mut self, node: usize) {
@@ -273,13 +265,13 @@ impl Cluster for Site {
         self.await_ready(SPARE);
         let contents = partitions.iter().map(|of| (*of, self.content(SPARE, *of))).collect();
         self.use_registry(&[SPARE], false);
-        self.erase(SPARE);
+        self.machines[SPARE].erase();
         Ok(contents)
     }
 
     fn recover(&mut self) -> bool {
         let prefix = self.prefix();
-        (0..SPARE).for_each(|node| self.erase(node));
+        (0..SPARE).for_each(|node| self.machines[node].erase());
         let (store, cluster) = (self.store.display(), prefix.file_name().unwrap().display());
         self.run(&format!("restore --from {store} --cluster={cluster} --data-dir data-0 --node-id 0")).unwrap();
         std::fs::remove_dir_all(prefix).unwrap();

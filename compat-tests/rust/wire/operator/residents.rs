@@ -4,7 +4,7 @@
 use super::clients::{Consumer, Producer};
 use super::site::Site;
 use super::walk::{Cluster, LinkStep};
-use crate::client::until;
+use crate::harness::until;
 
 /// Their topic on this cluster. It is trimmed behind its group, and is deleted and restored with the walk's last topic.
 pub const KEPT: &str = "kept";

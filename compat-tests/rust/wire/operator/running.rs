@@ -7,9 +7,10 @@ use kafka_protocol::messages as m;
 
 use super::clients::{Consumer, Producer};
 use super::losses::BOTH;
-use super::site::{Site, copy, found, name};
+use super::site::Site;
 use super::walk::{Cluster, NodeSettings};
-use crate::client::until;
+use crate::harness::{copy, found, until};
+use crate::requests::name;
 use crate::{fetching, link};
 
 const TOPIC: &str = "orders";
@@ -17,7 +18,7 @@ const LEVEL_2: &str = "--set katomic.feature.level.max=2";
 
 impl Site {
     /// Starts a node with a backup and an empty topic.
-    fn with_topic(settings: &str) -> Self {
+    pub fn with_topic(settings: &str) -> Self {
         let mut site = Self::new();
         site.start(0, BOTH, &[0]);
         site.await_ready(0);
@@ -144,7 +145,7 @@ fn a_second_restore_of_one_backup_has_other_producer_ids_and_higher_epochs_than_
     let (mut site, mut consumer) = (Site::with_topic(""), Consumer::of(TOPIC));
     let (index, [mut first, mut second]) = (site.moment(), [(); 2].map(|()| Producer::default()));
     let restore = |site: &mut Site| {
-        site.erase(0);
+        site.machines[0].erase();
         site.run(&format!("restore --from store --data-dir data-0 --download-all --to-index {index}")).unwrap();
         site.launch(0, "serve");
     };
@@ -168,7 +169,7 @@ fn a_recovered_node_reuses_no_producer_id_or_epoch_of_the_entries_that_it_lacks(
     (0..3).for_each(|_| site.restart(no_store));
     site.write_all(&mut old, 90..92);
     consumer.poll(&site);
-    site.erase(0);
+    site.machines[0].erase();
     copy(&site.path("behind"), &site.path("data-0"));
     site.run("unsafe-recover data-0 --execute").unwrap();
     site.launch(0, "serve");
@@ -274,10 +275,9 @@ fn a_restore_stores_only_whole_batches_in_order_and_only_in_a_topic_that_was_cre
     const TAG: i32 = 0x4b45;
     const STATE: &str = "7 01010101010101010101010101010101 copy";
     let site = Site::with_topic("");
-    let mut create = site.command("topic create closed -p 1 -c");
-    assert!(create.arg(format!("katomic.restore.state={STATE}")).output().unwrap().status.success());
-    let mut alter = site.command("topic configs orders --set");
-    assert!(!alter.arg(format!("katomic.restore.state={STATE}")).output().unwrap().status.success());
+    let setting = format!("katomic.restore.state={STATE}");
+    site.command("topic create closed -p 1 -c").arg(&setting).run().ok();
+    site.command("topic configs orders --set").arg(&setting).run().failed();
     let committed = || crate::members::committed(&mut site.client(), &m::GroupId("g".into()), &name("closed"));
     assert_eq!(committed().0, E::CoordinatorLoadInProgress.code(), "its offsets may still come");
     let copy = |topic: &str, records: &[u8]| {

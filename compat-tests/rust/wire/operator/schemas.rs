@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::losses::{BOTH, ORDERS};
 use super::site::{SPARE, Site};
 use super::walk::{Cluster, NodeSettings};
-use crate::client::port;
+use crate::harness::port;
 use crate::registry::{decided, register, schema};
 
 /// What the registry must have.

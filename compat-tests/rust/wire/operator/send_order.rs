@@ -3,23 +3,19 @@
 use kafka_protocol::messages as m;
 
 use super::losses::{BOTH, ORDERS};
-use super::site::{Site, name};
+use super::site::Site;
 use super::walk::steps::{SEND_ORDER, TIERED};
 use super::walk::{Batch, Cluster, NO_RECORD, NodeSettings};
-use crate::client::{batch, until};
+use crate::client::batch;
+use crate::harness::until;
+use crate::requests::{EARLIEST_LOCAL, name};
 use crate::send_order::Sender;
 use crate::transactions::transactional_id;
 use crate::{members, open_transactions, producing};
 
-const EARLIEST_LOCAL: i64 = -4;
-
 /// Starts a node with a send-order topic, whose first record is open.
 fn site_with_open_record(settings: &str) -> (Site, Sender) {
-    let mut site = Site::new();
-    site.start(0, BOTH, &[0]);
-    site.await_ready(0);
-    site.await_base();
-    site.create_topic(ORDERS.0, &format!("{settings} {SEND_ORDER}"));
+    let site = Site::with_topic(&format!("{settings} {SEND_ORDER}"));
     let mut open = Sender::over(site.client(), &transactional_id(), true);
     assert_eq!(open.send(&name(ORDERS.0), &["666"]), 0);
     (site, open)
@@ -93,9 +89,7 @@ fn memory_after_a_million(is_commit: bool) -> u64 {
     until("every row is counted", || {
         site.metric("katomic_txn_aborted_rows") == Some(if is_commit { 0.0 } else { 1e6 })
     });
-    let status = std::fs::read_to_string(format!("/proc/{}/status", site.machines[0].process.as_ref().unwrap().id()));
-    let line = status.unwrap().lines().find_map(|line| line.strip_prefix("RssAnon:").map(str::to_owned)).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() >> 10
+    site.machines[0].memory_bytes("RssAnon").unwrap() >> 20
 }
 
 #[test]

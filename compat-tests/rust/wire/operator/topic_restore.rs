@@ -1,27 +1,19 @@
 //! `katomic topic restore`.
 
-use std::io::Write;
-use std::process::Stdio;
-
+use kafka_protocol::records::RecordBatchDecoder;
 use serde_json::Value;
 
 use super::losses::{BOTH, ORDERS};
-use super::site::{Site, name};
+use super::site::Site;
 use super::walk::Cluster;
 use super::walk::steps::TIERED;
-use crate::client::{NOBODY, batch, until};
-use crate::producing;
+use crate::client::{NOBODY, batch};
+use crate::harness::until;
+use crate::requests::name;
 
 impl Site {
     fn produce(&self, words: &str, input: &[u8]) {
-        let mut child = self
-            .command(&format!("topic produce {words}"))
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .spawn()
-            .unwrap();
-        child.stdin.take().unwrap().write_all(input).unwrap();
-        assert!(child.wait().unwrap().success());
+        self.command(&format!("topic produce {words}")).run_with(input).ok();
     }
 
     /// Returns all that a consumer sees of each record, and the topic's settings.
@@ -30,23 +22,12 @@ impl Site {
             let (start, request) = (self.listed_in(topic, partition, -2), crate::fetching::request);
             let (mut from, mut all) = (start, Vec::new());
             until("every record is read", || {
-                let part = self
-                    .client()
-                    .ask(&request(&name(topic), &[(partition, from)]), 11)
-                    .unwrap()
-                    .responses
-                    .remove(0)
-                    .partitions
-                    .remove(0);
-                let sets =
-                    kafka_protocol::records::RecordBatchDecoder::decode_all(&mut part.records.unwrap_or_default())
-                        .unwrap();
+                let part = self.client().fetch(&request(&name(topic), &[(partition, from)]), 11);
+                let sets = RecordBatchDecoder::decode_all(&mut part.records.unwrap_or_default()).unwrap();
                 for it in sets.into_iter().flat_map(|set| set.records).filter(|record| record.offset >= start) {
                     from = it.offset + 1;
-                    all.push(format!(
-                        "{:?}",
-                        (it.offset, it.key, it.value, it.headers, it.timestamp, it.timestamp_type)
-                    ));
+                    let seen = (it.offset, it.key, it.value, it.headers, it.timestamp, it.timestamp_type);
+                    all.push(format!("{seen:?}"));
                 }
                 from >= part.high_watermark
             });
@@ -106,18 +87,15 @@ fn an_interrupted_topic_restore_blocks_other_clients_until_a_second_run_finishes
     let expected = site.content(0, ("large", 0));
     site.delete_topic("large");
     site.must("quota set --for-user ANONYMOUS producer_byte_rate=20000");
-    let mut first = site.command("topic restore large --from store").stderr(Stdio::null()).spawn().unwrap();
+    let mut first = site.command("topic restore large --from store").spawn();
     until("the copy has begun", || site.listed_in("large", 0, -1) > 0);
     first.kill().unwrap();
     first.wait().unwrap();
-    site.kill(0);
+    site.machines[0].kill();
     site.restart(BOTH);
     site.must("quota set --for-user ANONYMOUS producer_byte_rate=1000000000");
     assert!(site.listed(("large", 0), -1) < 10);
-    assert_ne!(
-        producing::produce(&mut site.client(), &name("large"), vec![(0, batch(NOBODY, -1, &["1"]))], 9)[0].error_code,
-        0
-    );
+    assert_ne!(site.client().produce(&name("large"), batch(NOBODY, -1, &["1"])).error_code, 0);
     let fetched = site.client().ask(&crate::fetching::request(&name("large"), &[(0, 10)]), 11).unwrap();
     let error = kafka_protocol::ResponseError::try_from_code(fetched.responses[0].partitions[0].error_code);
     assert!(error.is_some_and(|error| error.is_retriable()), "a consumer at the old end gets {error:?}");

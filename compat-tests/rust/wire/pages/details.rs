@@ -1,16 +1,15 @@
 //! The status page's data about topics and groups: details, search, limits and the login.
 
-use std::process::Command;
-
-use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
-use super::{columns, encoded, json_of, own_broker};
+use super::{columns, encoded};
 use crate::cli::open_transaction;
-use crate::client::{Broker, Client, NOBODY, asked, batch, fresh, until};
-use crate::cluster::{self, Cluster};
+use crate::client::{Client, NOBODY, batch, fresh};
+use crate::cluster;
+use crate::harness::http::json_page;
+use crate::harness::{Broker, Cluster, Node, until};
 use crate::{members, producing};
 
 fn group_id(name: &str) -> m::GroupId {
@@ -29,35 +28,25 @@ fn commit(client: &mut Client, group: &str, topic: &m::TopicName, offsets: &[(i3
 /// Joins a classic group as its only member, which assigns itself these partitions.
 fn join(client: &mut Client, group: &m::GroupId, topic: &m::TopicName, partitions: &[i32]) -> StrBytes {
     let member = members::first_member(client, group, "consumer", &members::subscription(&[topic]), None);
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(0);
-    bytes.put_i32(1);
-    bytes.put_i16(topic.len() as i16);
-    bytes.put_slice(topic.as_bytes());
-    bytes.put_i32(partitions.len() as i32);
-    partitions.iter().for_each(|partition| bytes.put_i32(*partition));
-    bytes.put_i32(-1);
-    let own = m::sync_group_request::SyncGroupRequestAssignment::default().with_member_id(member.clone());
-    let sync = m::SyncGroupRequest::default().with_group_id(group.clone()).with_member_id(member.clone());
-    let sync = sync.with_generation_id(1).with_assignments(vec![own.with_assignment(bytes.freeze())]);
+    let sync = members::sync_of(group, 1, &member, &members::assignment_of(topic, partitions));
     assert_eq!(client.ask(&sync, 3).expect("an answer").error_code, 0);
     member
 }
 
 fn group_of(broker: &Broker, name: &str) -> Value {
-    json_of(broker, &format!("/v1/overview/group?name={}", encoded(name)))
+    broker.json(&format!("/v1/overview/group?name={}", encoded(name)))
 }
 
 #[test]
 fn the_status_page_shows_topic_details_but_hides_values_of_unknown_settings() {
-    let Some(broker) = own_broker(&["log.retention.ms=7200000"]) else { return };
+    let Some(broker) = Broker::own(&["log.retention.ms=7200000"]) else { return };
     let topic = broker.topic_with(2, &[("retention.bytes", "5000000"), ("redpanda.token", "hunter2")]);
     let mut client = broker.connect();
     producing::produce(&mut client, &topic, vec![(1, batch(NOBODY, -1, &["a", "b", "c"]))], 9);
     commit(&mut client, "near", &topic, &[(1, 2)]);
     commit(&mut client, "far", &topic, &[(0, 0), (1, 0)]);
     commit(&mut client, "elsewhere", &broker.topic(1), &[(0, 0)]);
-    let look = || json_of(&broker, &format!("/v1/overview/topic?name={}", topic.as_str()));
+    let look = || broker.json(&format!("/v1/overview/topic?name={}", topic.as_str()));
     until("the records are in a segment", || look()["bytes"] != 0);
     let seen = look();
     let partitions = columns(&seen["partitions"], &["partition", "log_start_offset", "high_watermark", "bytes"]);
@@ -88,7 +77,7 @@ fn the_status_page_shows_topic_details_but_hides_values_of_unknown_settings() {
 
 #[test]
 fn the_status_page_shows_members_and_partition_lag_for_both_group_protocols() {
-    let Some(broker) = own_broker(&["group.initial.rebalance.delay.ms=0"]) else { return };
+    let Some(broker) = Broker::own(&["group.initial.rebalance.delay.ms=0"]) else { return };
     let (topic, mut client) = (broker.topic(3), broker.connect().named("reader"));
     let records = vec![(0, batch(NOBODY, -1, &["a", "b"])), (1, batch(NOBODY, -1, &["a", "b", "c"]))];
     producing::produce(&mut client, &topic, records, 9);
@@ -126,10 +115,8 @@ fn a_followers_status_page_shows_a_group_even_without_a_leader() {
         (leader, group)
     });
     let (follower, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    let admin = cluster.admin[follower - 1].clone();
-    let get = |path: &str| -> Value {
-        serde_json::from_str(&asked(&admin, "GET", &format!("/v1/overview{path}")).expect("it runs").1).expect("JSON")
-    };
+    let admin = cluster.node(follower).admin.clone();
+    let get = |path: &str| json_page(&admin, &format!("/v1/overview{path}")).expect("JSON");
     let path = format!("/group?name={}", group.as_str());
     until("the follower has the assignment", || get(&path)["state"] == "Stable");
     cluster.kill(leader);
@@ -143,7 +130,7 @@ fn a_followers_status_page_shows_a_group_even_without_a_leader() {
 
 #[test]
 fn status_page_search_finds_groups_with_hostile_or_long_names() {
-    let Some(broker) = own_broker(&[]) else { return };
+    let Some(broker) = Broker::own(&[]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let long = "é".repeat(16_000);
     let names = ["..", "a/b?c=d&e#f+%41", "<script>\n\u{202e}\0", &format!("{long}1"), &format!("{long}2")];
@@ -152,22 +139,22 @@ fn status_page_search_finds_groups_with_hostile_or_long_names() {
     }
     for (offset, name) in (0..).zip(names) {
         let end: String = name.chars().skip(name.chars().count().saturating_sub(20)).collect();
-        let found = json_of(&broker, &format!("/v1/overview/search?q={}", encoded(&end.to_uppercase())));
+        let found = broker.json(&format!("/v1/overview/search?q={}", encoded(&end.to_uppercase())));
         assert_eq!((&found["groups"]["count"], &found["topics"]["count"]), (&json!(1), &json!(0)), "{end}");
         let shown = found["groups"]["rows"][0]["group"].as_str().expect("a name");
         assert!(shown == name || name.len() > 255 && shown.len() <= 255, "{shown}");
         assert_eq!(group_of(&broker, shown)["partitions"]["rows"][0]["committed_offset"], offset);
     }
-    assert!(json_of(&broker, "/v1/overview").to_string().contains(names[4]), "the released route shortens nothing");
+    assert!(broker.json("/v1/overview").to_string().contains(names[4]), "the released route shortens nothing");
     let id = fresh("Billing");
     open_transaction(&broker, &topic, &id);
-    let open = |text: &str| json_of(&broker, &format!("/v1/overview/search?q={text}"))["transactions"]["count"].clone();
+    let open = |text: &str| broker.json(&format!("/v1/overview/search?q={text}"))["transactions"]["count"].clone();
     assert_eq!([open("+billing+"), open("shipping")], [1, 0]);
 }
 
 #[test]
 fn status_page_responses_stay_small_with_ten_thousand_partitions_and_groups() {
-    let Some(broker) = own_broker(&["katomic.checkpoint.interval.ms=3600000"]) else { return };
+    let Some(broker) = Broker::own(&["katomic.checkpoint.interval.ms=3600000"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let grown = m::create_partitions_request::CreatePartitionsTopic::default().with_name(topic.clone());
     let grown = vec![grown.with_count(10_000).with_assignments(None)];
@@ -184,7 +171,7 @@ fn status_page_responses_stay_small_with_ten_thousand_partitions_and_groups() {
     }
     commit(&mut client, "wide", &topic, &(0..10_000).map(|partition| (partition, 0)).collect::<Vec<_>>());
     let small = |path: &str| {
-        let seen = json_of(&broker, &format!("/v1/overview{path}"));
+        let seen = broker.json(&format!("/v1/overview{path}"));
         assert!(seen.to_string().len() < 40_000, "{path}: {} bytes", seen.to_string().len());
         seen
     };
@@ -204,12 +191,10 @@ fn status_page_responses_stay_small_with_ten_thousand_partitions_and_groups() {
 
 #[test]
 fn every_status_page_data_route_requires_the_admin_login() {
-    if std::env::var("BOOTSTRAP").is_ok() {
-        return;
-    }
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    command.env("RP_BOOTSTRAP_USER", "admin:correct-horse");
-    let broker = Broker::start_by(command, &["katomic.admin.require.auth=true", "super.users=User:admin"]);
+    let node = Node::serve()
+        .env("RP_BOOTSTRAP_USER", "admin:correct-horse")
+        .settings(&["katomic.admin.require.auth=true", "super.users=User:admin"]);
+    let Some(broker) = node.start_own() else { return };
     for path in ["", "/nodes", "/search", "/topic?name=a", "/group?name=a", "/entries"] {
         assert_eq!(broker.page(&format!("/v1/overview{path}")).expect("ours").0, 401, "{path}");
     }

@@ -1,40 +1,35 @@
 //! The status page's list of the latest log entries.
 
 use kafka_protocol::messages as m;
-use m::txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use serde_json::{Value, json};
 
-use super::{columns, json_of, own_broker};
-use crate::client::{Broker, NOBODY, batch, until};
-use crate::data_dir::katomic;
+use super::columns;
+use crate::changing::{SET, change};
+use crate::client::{NOBODY, batch};
+use crate::harness::{Broker, katomic, until};
+use crate::members;
+use crate::requests::TOPIC;
 use crate::transactions::{Producer, transactional_id};
-use crate::{members, producing};
 
 /// A checkpoint would purge the log.
 const NO_CHECKPOINT: &str = "katomic.checkpoint.interval.ms=3600000";
 const WRITTEN: [&str; 4] = ["topic", "records", "first_offset", "last_offset"];
 
 fn entries(broker: &Broker, query: &str) -> Value {
-    json_of(broker, &format!("/v1/overview/entries?{query}"))
+    broker.json(&format!("/v1/overview/entries?{query}"))
 }
 
 fn stage_offset(producer: &mut Producer, group: &m::GroupId, topic: &m::TopicName, offset: i64) {
-    let (id, epoch) = (m::ProducerId(producer.writer.id), producer.writer.epoch);
-    let add = m::AddOffsetsToTxnRequest::default().with_transactional_id(producer.id.clone());
-    let add = add.with_producer_id(id).with_producer_epoch(epoch).with_group_id(group.clone());
-    assert_eq!(producer.client.ask(&add, 3).expect("an answer").error_code, 0);
-    let part = TxnOffsetCommitRequestPartition::default().with_committed_offset(offset);
-    let part = part.with_committed_metadata(Some("secret note".into()));
-    let topics = vec![TxnOffsetCommitRequestTopic::default().with_name(topic.clone()).with_partitions(vec![part])];
-    let request = m::TxnOffsetCommitRequest::default().with_transactional_id(producer.id.clone());
-    let request = request.with_producer_id(id).with_producer_epoch(epoch).with_group_id(group.clone());
-    assert_eq!(producer.commit_offsets(&request.with_generation_id(-1).with_topics(topics), 3), 0);
+    producer.add_group(group);
+    let mut request = producer.offset_of(group, topic, offset);
+    request.topics[0].partitions[0].committed_metadata = Some("secret note".into());
+    assert_eq!(producer.commit_offsets(&request, 3), 0);
 }
 
 #[test]
 fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
     for staging in ["memory", "replicated", "auto"] {
-        let Some(broker) = own_broker(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
+        let Some(broker) = Broker::own(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
         let mut topics = [broker.topic(1), broker.topic(1)];
         topics.sort();
         let ([first, second], group) = (&topics, members::group());
@@ -46,7 +41,7 @@ fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
                 assert_eq!(producer.produce(topic, batch(producer.writer, sequence, &["secret"; 2]), 11).0, 0);
             }
             // This record is written before the transaction's, though it is sent after them.
-            producing::produce(&mut broker.connect(), second, vec![(0, batch(NOBODY, -1, &["secret"]))], 9);
+            broker.connect().produce(second, batch(NOBODY, -1, &["secret"]));
             stage_offset(&mut producer, &group, first, 7 + i64::from(round));
             assert_eq!(producer.end(commits, 3).error_code, 0);
         }
@@ -67,7 +62,7 @@ fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
 
 #[test]
 fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
-    let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut producer = Producer::new(&broker, "librdkafka", &transactional_id());
     assert_eq!(producer.add(&[&topic], 3), [0]);
@@ -77,7 +72,7 @@ fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
     }
     let other = broker.topic(1);
     for _ in 0..120 {
-        producing::produce(&mut client, &other, vec![(0, batch(NOBODY, -1, &["a"]))], 9);
+        client.produce(&other, batch(NOBODY, -1, &["a"]));
     }
     assert_eq!(producer.end(true, 3).error_code, 0);
     let mut page = entries(&broker, "");
@@ -98,7 +93,7 @@ fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
 
 #[test]
 fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
-    let Some(broker) = own_broker(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
     let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(100_000));
     let (other, mut producer) = (broker.topic(1), Producer::new(&broker, "librdkafka", &transactional_id()));
     for round in 0..2 {
@@ -109,7 +104,7 @@ fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
         assert_eq!(producer.end(true, 3).error_code, 0);
     }
     for _ in 0..30 {
-        producing::produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &[&value]))], 9);
+        client.produce(&topic, batch(NOBODY, -1, &[&value]));
     }
     until("the oldest batch has left the tail", || {
         let seen = entries(&broker, &format!("q={}", topic.as_str()));
@@ -127,20 +122,16 @@ fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
 
 #[test]
 fn status_page_log_entries_hide_users_and_config_values_and_tolerate_deleted_topics() {
-    let Some(broker) = own_broker(&[NO_CHECKPOINT]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT]) else { return };
     let (topic, mut client) = (broker.topic_with(1, &[("redpanda.token", "hunter2")]), broker.connect());
-    use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-    let config = AlterableConfig::default().with_name("redpanda.token".into()).with_value(Some("hunter3".into()));
-    let resource = AlterConfigsResource::default().with_resource_type(2).with_resource_name(topic.0.clone());
-    let alter = m::IncrementalAlterConfigsRequest::default().with_resources(vec![resource.with_configs(vec![config])]);
-    assert_eq!(client.ask(&alter, 1).expect("an answer").responses[0].error_code, 0);
+    assert_eq!(change(&mut client, TOPIC, &topic, &[("redpanda.token", SET, Some("hunter3"))], 1), 0);
     let user = m::alter_user_scram_credentials_request::ScramCredentialUpsertion::default().with_name("hunter".into());
     let user = user.with_mechanism(1).with_iterations(4096).with_salt(vec![1; 16].into());
     let users = vec![user.with_salted_password(vec![2; 32].into())];
     let response = client.ask(&m::AlterUserScramCredentialsRequest::default().with_upsertions(users), 0);
     assert_eq!(response.expect("an answer").results[0].error_code, 0);
-    producing::produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["hunter4"]))], 9);
-    assert!(katomic(&["topic", "delete", &topic, "--bootstrap", broker.addr()]).0);
+    client.produce(&topic, batch(NOBODY, -1, &["hunter4"]));
+    assert!(katomic("topic delete").args([&topic, "--bootstrap", broker.addr()]).run().is_ok);
     let seen = entries(&broker, "");
     let kinds: Vec<_> = (0..5).map(|row| seen["rows"][row]["kind"].clone()).collect();
     assert_eq!(kinds, ["delete_topics", "produce", "users", "alter_configs", "create_topics"]);

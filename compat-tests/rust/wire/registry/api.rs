@@ -21,12 +21,12 @@ fn with_schema_as_text(body: &str) -> String {
     inline.map_or(body.to_owned(), |json| body.replacen(json, &json!(json).to_string(), 1))
 }
 
-fn play(node: &mut Node, command: &str) -> String {
+fn play(node: &mut Registry, command: &str) -> String {
     let (verb, rest) = command.split_once(' ').unwrap_or((command, ""));
     let (first, second) = rest.split_once(' ').unwrap_or((rest, ""));
     match verb {
         "produce" => node.produce(first, Some(second).filter(|value| *value != "null")),
-        "katomic" => katomic(node.broker.addr(), rest),
+        "katomic" => _ = katomic(rest).bootstrap(node.broker.addr()).until_ok(),
         "unprotect" => protection::set_for_cluster(&mut node.broker.connect(), UNPROTECTED),
         "restart" => assert!(node.broker.restart()),
         "page" => return node.broker.page(rest).unwrap().1,
@@ -37,7 +37,7 @@ fn play(node: &mut Node, command: &str) -> String {
         }
         _ => {
             let reply = node.send(&format!("{verb} {first}"), &with_schema_as_text(second));
-            return format!("{} {}", reply.status, reply.text);
+            return format!("{} {}", reply.status, reply.text.trim_end());
         }
     }
     String::new()
@@ -45,9 +45,9 @@ fn play(node: &mut Node, command: &str) -> String {
 
 #[test]
 fn responses_match_the_golden_scripts() {
-    if !crate::settings::is_foreign() {
+    if !is_foreign() {
         golden::run("compat-tests/rust/wire/registry/scripts", || {
-            let mut node = Node::start(&[]).unwrap();
+            let mut node = Registry::start(&[]).unwrap();
             Box::new(move |command| play(&mut node, command))
         });
     }
@@ -55,7 +55,7 @@ fn responses_match_the_golden_scripts() {
 
 #[test]
 fn media_types_are_negotiated_and_a_web_page_cannot_write() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let post =
         |header| send(&node.http, "POST /subjects/s/versions", &[header], &format!("\u{feff}{}\r\n", body(1))).unwrap();
     assert_eq!([post("Origin: null").code(), post("Content-Type: text/plain").code()], [FORBIDDEN, 415]);

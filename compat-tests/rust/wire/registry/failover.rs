@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use super::topic::{COMPACTS_AT_ONCE, await_compaction};
 use super::*;
-use crate::client::{NOBODY, batch, page_of};
-use crate::cluster::Cluster;
+use crate::client::{NOBODY, batch};
 
 /// Ends the writers, also if the test fails.
 struct Stop<'a>(&'a AtomicBool);
@@ -20,7 +19,7 @@ impl Drop for Stop<'_> {
 #[test]
 fn writers_at_all_nodes_get_unique_ids_and_consecutive_versions_across_a_killed_and_a_paused_leader() {
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
-    let (http, count, is_over) = (cluster.http.clone(), AtomicUsize::new(0), AtomicBool::new(false));
+    let (http, count, is_over) = (cluster.http_addresses(), AtomicUsize::new(0), AtomicBool::new(false));
     // Each pair of nodes has a writer at one and a reader at the other.
     let work = |writer: usize| {
         let (own, other) = (&http[writer % 3], &http[(writer + 1 + writer / 3) % 3]);
@@ -51,9 +50,9 @@ fn writers_at_all_nodes_get_unique_ids_and_consecutive_versions_across_a_killed_
         cluster.restart(killed, &[]);
         decided(&http[killed - 1], "GET /status/ready", &[], "");
         let paused = cluster.await_leader();
-        cluster.signal(paused, "-STOP");
+        cluster.node(paused).signal(Signal::STOP);
         progress();
-        cluster.signal(paused, "-CONT");
+        cluster.node(paused).signal(Signal::CONT);
         progress();
         drop(stop);
         writers.into_iter().flat_map(|writer| writer.join().unwrap()).collect()
@@ -72,7 +71,7 @@ fn a_follower_gets_its_writes_in_while_clients_keep_the_leader_writing() {
         let (is_over, count) = (AtomicBool::new(false), AtomicUsize::new(0));
         let write = |node: usize| {
             let line = format!("PUT /config/{}", crate::client::fresh("s"));
-            decided(&cluster.http[node], &line, &[], r#"{"compatibility":"FULL"}"#).ok();
+            decided(&cluster.nodes[node].http, &line, &[], r#"{"compatibility":"FULL"}"#).ok();
             count.fetch_add(1, Relaxed);
         };
         std::thread::scope(|scope| {
@@ -94,7 +93,7 @@ fn a_follower_gets_its_writes_in_while_clients_keep_the_leader_writing() {
 fn a_node_without_a_leader_serves_known_ids_and_reports_unknown_ones_as_unavailable() {
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let follower = cluster.await_leader() % 3 + 1;
-    let http = cluster.http[follower - 1].clone();
+    let http = cluster.node(follower).http.clone();
     register(&http, "s", 1);
     (1..=3).filter(|node| *node != follower).for_each(|node| cluster.kill(node));
     let unknown = send(&http, "GET /schemas/ids/2", &[], "").unwrap();
@@ -106,17 +105,17 @@ fn a_node_without_a_leader_serves_known_ids_and_reports_unknown_ones_as_unavaila
 fn writes_are_unavailable_and_create_no_topic_until_the_feature_level_rises() {
     let Some(mut cluster) = Cluster::start(&[LISTENER, "katomic.feature.level.max=1"]) else { return };
     for node in 1..=3 {
-        let http = cluster.http[node - 1].clone();
+        let http = cluster.node(node).http.clone();
         assert_eq!(decided(&http, "GET /subjects", &[], "").ok(), json!([]));
         if node == 3 {
-            let refused = send(&cluster.http[0], "POST /subjects/s/versions", &[], &body(0)).unwrap();
+            let refused = send(&cluster.node(1).http, "POST /subjects/s/versions", &[], &body(0)).unwrap();
             assert!(refused.code() == UNAVAILABLE && refused.text.contains("upgrade every node"), "{refused:?}");
             assert!(cluster.metadata(cluster.await_leader(), None).unwrap().topics.is_empty());
         }
         cluster.restart(node, &["katomic.feature.level.max=2"]);
         decided(&http, "GET /status/ready", &[], "");
     }
-    assert_eq!(register(&cluster.http[0], "s", 1), 1);
+    assert_eq!(register(&cluster.node(1).http, "s", 1), 1);
 }
 
 #[test]
@@ -125,10 +124,10 @@ fn a_node_that_installs_a_checkpoint_drops_a_schema_whose_tombstone_it_never_saw
     let Some(cluster) = Cluster::start(&[&purges[..], &[LISTENER, "log.cleaner.backoff.ms=50"]].concat()) else {
         return;
     };
-    katomic(&cluster.addrs[0], COMPACTS_AT_ONCE);
+    katomic(COMPACTS_AT_ONCE).bootstrap(&cluster.node(1).kafka).until_ok();
     let (filler, leader) = (cluster.topic_by(1), cluster.await_leader());
-    let (http, lagging) = (&cluster.http[leader - 1], leader % 3);
-    assert_eq!(["kept", "gone"].map(|name| register(&cluster.http[lagging], name, name)), [1, 2]);
+    let (http, lagging) = (&cluster.node(leader).http, leader % 3);
+    assert_eq!(["kept", "gone"].map(|name| register(&cluster.nodes[lagging].http, name, name)), [1, 2]);
     let running = [leader, (leader + 1) % 3 + 1];
     let fill = |batches| {
         let request = crate::producing::request(&filler, vec![(0, batch(NOBODY, -1, &[&"x".repeat(900_000)]))]);
@@ -138,24 +137,24 @@ fn a_node_that_installs_a_checkpoint_drops_a_schema_whose_tombstone_it_never_saw
         };
         (0..batches).for_each(|_| until("a batch is written", || running.iter().any(takes)));
     };
-    cluster.signal(lagging + 1, "-STOP");
+    cluster.node(lagging + 1).signal(Signal::STOP);
     // More than the paused node's sockets hold.
     fill(16);
     erase(http, "gone");
-    running.iter().for_each(|node| await_compaction(http, &cluster.data_dir(*node), "gone"));
+    running.iter().for_each(|node| await_compaction(http, &cluster.node(*node).data_dir, "gone"));
     fill(12);
     until("the log is purged", || {
         running.iter().all(|node| {
-            let page = page_of(&cluster.admin[node - 1], "/v1/overview/entries?q=_schemas").unwrap().1;
+            let page = page_of(&cluster.node(*node).admin, "/v1/overview/entries?q=_schemas").unwrap().1;
             page.parse::<Value>().unwrap()["rows"] == json!([])
         })
     });
-    cluster.signal(lagging + 1, "-CONT");
-    let ask = |line| decided(&cluster.http[lagging], line, &[], "");
+    cluster.node(lagging + 1).signal(Signal::CONT);
+    let ask = |line| decided(&cluster.nodes[lagging].http, line, &[], "");
     assert_eq!(ask("GET /subjects?deleted=true").ok(), json!(["kept"]));
     assert_eq!(ask("GET /schemas/ids/2").code(), SCHEMA_NOT_FOUND);
-    assert_eq!(register(&cluster.http[lagging], "new", "new"), 3);
-    let metrics = page_of(&cluster.admin[lagging], "/metrics").unwrap().1;
+    assert_eq!(register(&cluster.nodes[lagging].http, "new", "new"), 3);
+    let metrics = page_of(&cluster.nodes[lagging].admin, "/metrics").unwrap().1;
     let downloaded = metrics.lines().find_map(|line| line.strip_prefix("katomic_raft_catch_up_bytes_total "));
     assert!(downloaded.is_some_and(|bytes| bytes != "0"), "the node has caught up without a checkpoint");
 }

@@ -7,7 +7,6 @@ use base64::Engine;
 
 use super::*;
 use crate::client::{NOBODY, batch};
-use crate::producing::produce;
 
 fn typed(format: &str, schema: &str) -> Value {
     json!({ "schemaType": format, "schema": schema })
@@ -53,7 +52,7 @@ fn too_deep() -> Vec<Value> {
     ]
 }
 
-impl Node {
+impl Registry {
     /// Returns the code for a registration. One that takes 10 s is unavailable.
     fn code(&self, subject: &str, body: &Value) -> u64 {
         self.send(&format!("POST /subjects/{subject}/versions"), &body.to_string()).code()
@@ -70,7 +69,7 @@ impl Node {
 
 #[test]
 fn deep_schemas_are_invalid_and_as_records_of_the_topic_are_still_served() {
-    let Some(node) = Node::start(&[UNPROTECTED]) else { return };
+    let Some(node) = Registry::start(&[UNPROTECTED]) else { return };
     register(&node.http, "first", 1);
     for (id, deep) in (100..).step_by(10).zip(too_deep()) {
         let subject = format!("s{id}");
@@ -90,7 +89,7 @@ fn deep_schemas_are_invalid_and_as_records_of_the_topic_are_still_served() {
 
 #[test]
 fn schemas_beyond_the_limits_of_size_and_references_are_too_large() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let sized = |bytes| json!({ "schema": schema("x".repeat(bytes)) });
     assert_eq!([999_000, 999_900, 4_000_000].map(|bytes| node.code("s", &sized(bytes))), [200, TOO_LARGE, TOO_LARGE]);
     for count in [9, 1_001] {
@@ -104,7 +103,7 @@ fn schemas_beyond_the_limits_of_size_and_references_are_too_large() {
 
 #[test]
 fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_nor_reads() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let doubling = |leaf: &str| {
         let level =
             |at| format!(r#""d{at}":{{"anyOf":[{0},{0}]}}"#, json!({ "$ref": format!("#/definitions/d{}", at + 1) }));
@@ -118,7 +117,7 @@ fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_
         let costly = scope.spawn(|| node.send("POST /subjects/s/versions", &doubling("integer")));
         until("the comparison ends", || {
             let sent = Instant::now();
-            assert_eq!(produce(&mut client, &topic, vec![(0, batch(NOBODY, -1, &["v"]))], 9)[0].error_code, 0);
+            assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["v"])).error_code, 0);
             assert_eq!(node.send("GET /subjects", "").ok(), json!(["s"]));
             times.push(sent.elapsed());
             costly.is_finished()
@@ -133,7 +132,7 @@ fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_
 
 #[test]
 fn recursive_schemas_of_each_format_get_a_verdict() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let object = |value: &str| {
         typed("JSON", &json!({ "properties": { "next": { "$ref": "#" }, "value": { "type": value } } }).to_string())
     };
@@ -149,7 +148,7 @@ fn recursive_schemas_of_each_format_get_a_verdict() {
 
 #[test]
 fn a_schema_that_names_a_url_or_a_file_is_invalid_and_reaches_neither() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let (listener, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
     // With these files the schemas would be valid.
     std::fs::write(dir.path().join("a.json"), r#"{"$schema":"http://json-schema.org/draft-07/schema#"}"#).unwrap();

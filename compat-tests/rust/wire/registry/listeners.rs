@@ -4,17 +4,14 @@ use std::net::TcpListener;
 
 use super::*;
 
-const KATOMIC: &str = env!("CARGO_BIN_EXE_katomic");
-
 /// Returns the HTTP ports that `config check` finds, with their logins, and its warnings.
 fn checked(words: &str, yaml: &str) -> (String, String) {
-    let (dir, mut command) = (tempfile::tempdir().unwrap(), Command::new(KATOMIC));
+    let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("r.yaml"), yaml).unwrap();
-    command.current_dir(&dir).args(["config", "check", "--json"]).args(words.split_whitespace());
-    let output = command.args((!yaml.is_empty()).then_some("--config=r.yaml")).output().unwrap();
-    let warnings = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{words}: {warnings}");
-    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let command = katomic(&format!("config check --json {words}")).current_dir(&dir);
+    let output = command.args((!yaml.is_empty()).then_some("--config=r.yaml")).run();
+    let warnings = output.err.clone();
+    let report: Value = output.ok().parse().unwrap();
     let row = |port: &Value| ["port", "address", "login"].map(|field| port[field].as_str().unwrap()).join(" ");
     let rows = report["ports"].as_array().unwrap().iter().map(row);
     (rows.filter(|row| row.starts_with("schema-") || row.starts_with("http-")).collect::<Vec<_>>().join(", "), warnings)
@@ -81,17 +78,15 @@ fn an_advertised_address_without_its_listener_is_a_warning() {
 
 #[test]
 fn three_nodes_of_start_come_up_on_one_host_and_a_taken_port_stops_only_serve() {
-    if crate::settings::is_foreign() {
+    if is_foreign() {
         return;
     }
-    let nodes = [(); 3].map(|()| crate::settings::redpanda(""));
+    let nodes = [(); 3].map(|()| Node::redpanda().start());
     let is_refused = |node: &&Broker| node.log().contains("schema-registry address 127.0.0.1:8081");
     // Another test's node may hold the port, and release it at any time.
     assert!(nodes.iter().filter(is_refused).count() >= 2);
 
-    let (taken, dir) = (TcpListener::bind("127.0.0.1:0").unwrap(), tempfile::tempdir().unwrap());
-    let mut serve = Command::new(KATOMIC);
-    serve.current_dir(&dir).args(["serve", "--kafka-addr", &port(), "--admin-addr", &port()]);
-    let output = serve.env("KATOMIC_SCHEMA_REGISTRY_ADDR", taken.local_addr().unwrap().to_string()).output().unwrap();
-    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("schema-registry address"));
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let node = Node::serve().env("KATOMIC_SCHEMA_REGISTRY_ADDR", taken.local_addr().unwrap().to_string());
+    assert!(node.refusal().err.contains("schema-registry address"));
 }

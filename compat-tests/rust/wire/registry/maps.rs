@@ -12,7 +12,7 @@ fn file(first: &str, second: &str) -> String {
     format!("syntax = 'proto3'; message M {{ {first} {second} }}")
 }
 
-impl Node {
+impl Registry {
     /// Returns the id or the error code.
     fn id(&self, path: &str, text: &str) -> u64 {
         let body = json!({ "schemaType": "PROTOBUF", "schema": text }).to_string();
@@ -27,7 +27,7 @@ impl Node {
 
 #[test]
 fn schemas_whose_nested_messages_have_other_indexes_get_other_ids() {
-    let Some(mut node) = Node::start(&[]) else { return };
+    let Some(mut node) = Registry::start(&[]) else { return };
     let (short, java) = (file(MAP, NESTED), file(ENTRY, NESTED));
     assert_eq!([&file(NESTED, MAP), &short].map(|text| node.id("s/versions", text)), [1, 2]);
     node.broker.restart();
@@ -45,8 +45,8 @@ fn schemas_whose_nested_messages_have_other_indexes_get_other_ids() {
 
 #[test]
 fn the_clients_of_a_file_that_redpanda_has_reordered_keep_its_id() {
-    let Some(node) = Node::start(&[]) else { return };
-    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    let Some(node) = Registry::start(&[]) else { return };
+    katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
     let stored = json!({ "id": 7, "schemaType": "PROTOBUF", "schema": file(NESTED, MAP) }).to_string();
     node.produce(r#"{"keytype":"SCHEMA","subject":"copied","version":1,"magic":1,"seq":0,"node":0}"#, Some(&stored));
     node.send("PUT /mode/imported", r#"{"mode":"IMPORT"}"#).ok();
@@ -64,8 +64,8 @@ fn the_clients_of_a_file_that_redpanda_has_reordered_keep_its_id() {
 
 #[test]
 fn a_version_of_an_earlier_release_keeps_its_text_and_is_found_until_the_exact_one_is_registered() {
-    let Some(node) = Node::start(&[]) else { return };
-    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    let Some(node) = Registry::start(&[]) else { return };
+    katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
     for (id, text) in [(1, file(MAP, NESTED)), (2, file(NESTED, MAP))] {
         let place = format!(r#""subject":"s{id}","version":1"#);
         let value = format!(r#"{{{place},"id":{id},"schemaType":"PROTOBUF","schema":"{text}","deleted":false}}"#);

@@ -13,18 +13,17 @@ mod maps;
 mod protection;
 mod topic;
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::process::Command;
 use std::time::Duration;
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use serde_json::{Value, json};
 
-use super::client::{Broker, Client, now_ms, port, until};
+use super::client::{Client, now_ms};
 use super::fetching::fetch_bytes;
-pub use protection::{delete_topic, join_as_registry, write_tombstone};
+use super::harness::http::{Reply, page_of};
+use super::harness::{Broker, Cluster, Node, Signal, found, http, is_foreign, katomic, port, until};
+pub use protection::{join_as_registry, write_tombstone};
 pub use topic::erase;
 
 /// The setting that opens the listener at the address that the test's cluster has chosen for each node.
@@ -41,47 +40,14 @@ pub const NOT_PERMITTED: u64 = 42205;
 pub const TOO_LARGE: u64 = 42209;
 pub const UNAVAILABLE: u64 = 50003;
 
-/// An HTTP response.
-#[derive(Debug)]
-pub struct Reply {
-    pub status: u16,
-    /// The status line and the headers, in lower case.
-    pub head: String,
-    pub text: String,
-}
-
-impl Reply {
-    #[track_caller]
-    pub fn ok(&self) -> Value {
-        assert_eq!(self.status, 200, "{self:?}");
-        self.text.parse().unwrap()
-    }
-
-    /// Returns the `error_code`, or 200.
-    pub fn code(&self) -> u64 {
-        if self.status == 200 { 200 } else { self.text.parse::<Value>().unwrap()["error_code"].as_u64().unwrap() }
-    }
-}
-
-/// Sends a request on a new connection. Returns `None` if the node is down, or dies meanwhile.
+/// Sends a request with the registry's content type.
 pub fn send(address: &str, line: &str, headers: &[&str], body: &str) -> Option<Reply> {
-    let (mut stream, mut text) = (TcpStream::connect(address).ok()?, String::new());
-    let headers: String = headers.iter().chain([&CONTENT_TYPE]).map(|header| format!("{header}\r\n")).collect();
-    let request = format!("{line} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}", body.len());
-    stream.set_read_timeout(Some(Duration::from_secs(90))).unwrap();
-    stream.write_all(request.as_bytes()).and_then(|()| stream.read_to_string(&mut text)).ok()?;
-    let (head, body) = text.split_once("\r\n\r\n")?;
-    Some(Reply { status: head[9..12].parse().unwrap(), head: head.to_lowercase(), text: body.trim_end().to_owned() })
+    http::send(address, line, &[headers, &[CONTENT_TYPE]].concat(), body)
 }
 
 /// Repeats a request, as a client must, until it is decided.
 pub fn decided(address: &str, line: &str, headers: &[&str], body: &str) -> Reply {
-    let mut reply = None;
-    until(line, || {
-        reply = send(address, line, headers, body);
-        reply.as_ref().is_some_and(|reply| reply.status < 500)
-    });
-    reply.unwrap()
+    found(line, || send(address, line, headers, body).filter(|reply| reply.status < 500))
 }
 
 /// Returns one of many Avro schemas that differ, and are compatible.
@@ -104,12 +70,6 @@ fn topic() -> TopicName {
     TopicName("_schemas".into())
 }
 
-fn katomic(bootstrap: &str, words: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    command.args(words.split(' ')).env("KATOMIC_BOOTSTRAP", bootstrap);
-    until(words, || command.output().unwrap().status.success());
-}
-
 /// Returns the offsets, keys and values of one fetch from the registry's topic.
 fn records(client: &mut Client, from: i64) -> Vec<(i64, String, String)> {
     let text =
@@ -119,17 +79,15 @@ fn records(client: &mut Client, from: i64) -> Vec<(i64, String, String)> {
 }
 
 /// One node with the listener.
-struct Node {
+struct Registry {
     broker: Broker,
     http: String,
 }
 
-impl Node {
+impl Registry {
     fn start(settings: &[&str]) -> Option<Self> {
-        let http = port();
-        let listener = LISTENER.replace("{http}", &http);
-        let is_ours = !crate::settings::is_foreign();
-        is_ours.then(|| Self { broker: Broker::start_with(&[&[listener.as_str()], settings].concat()), http })
+        let broker = Broker::own(&[&[LISTENER], settings].concat())?;
+        Some(Self { http: broker.machine()?.http.clone(), broker })
     }
 
     fn send(&self, line: &str, body: &str) -> Reply {
@@ -139,10 +97,7 @@ impl Node {
     /// Writes a record to the topic, as another registry does.
     fn produce(&self, key: &str, value: Option<&str>) {
         let batch = crate::compacting::keyed(now_ms(), Compression::Zstd, &[(Some(key), value)]);
-        assert_eq!(
-            crate::producing::produce(&mut self.broker.connect(), &topic(), vec![(0, batch)], 9)[0].error_code,
-            0
-        );
+        assert_eq!(self.broker.connect().produce(&topic(), batch).error_code, 0);
     }
 
     /// Writes a version of a subject in that way.

@@ -5,16 +5,10 @@ use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
 use super::*;
-use crate::cluster::Cluster;
 use crate::members;
 
 const CREATE: &str = "topic create _schemas -p 1 -c cleanup.policy=compact";
 const KEY: &str = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
-
-/// Returns the error code.
-pub fn delete_topic(client: &mut Client) -> i16 {
-    client.ask(&m::DeleteTopicsRequest::default().with_topic_names(vec![topic()]), 5).unwrap().responses[0].error_code
-}
 
 fn tombstone() -> bytes::Bytes {
     crate::compacting::keyed(now_ms(), Compression::None, &[(Some(KEY), None)])
@@ -22,7 +16,7 @@ fn tombstone() -> bytes::Bytes {
 
 /// Deletes the first version of the subject `s` by Produce. Returns the error code.
 pub fn write_tombstone(client: &mut Client) -> i16 {
-    crate::producing::produce(client, &topic(), vec![(0, tombstone())], 9)[0].error_code
+    client.produce(&topic(), tombstone()).error_code
 }
 
 pub fn join_as_registry(client: &mut Client) {
@@ -46,26 +40,29 @@ pub fn set_for_cluster(client: &mut Client, setting: &'static str) {
 }
 
 fn delete_records(client: &mut Client) -> i16 {
-    let all = m::delete_records_request::DeleteRecordsPartition::default().with_offset(-1);
-    let of = m::delete_records_request::DeleteRecordsTopic::default().with_name(topic()).with_partitions(vec![all]);
-    client.ask(&m::DeleteRecordsRequest::default().with_topics(vec![of]), 2).unwrap().topics[0].partitions[0].error_code
+    crate::retention::delete(client, &topic(), 0, -1, 2).0
+}
+
+fn assert_protected(cluster: &Cluster) {
+    cluster.while_led(|leader| {
+        let client = &mut cluster.connect(leader).unwrap();
+        assert_eq!(write_tombstone(client), E::PolicyViolation.code());
+        assert_eq!(client.delete_topic("_schemas"), E::TopicDeletionDisabled.code());
+    });
 }
 
 #[track_caller]
 fn assert_refused(bootstrap: &str, words: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-    command.args(words.split(' ')).env("KATOMIC_BOOTSTRAP", bootstrap).env("RPK_BROKERS", bootstrap);
-    let output = command.output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let text = katomic(words).bootstrap(bootstrap).env("RPK_BROKERS", bootstrap).run().text();
     assert!(text.contains("holds the schema registry"), "{words}: {text}");
 }
 
 #[test]
 fn topic_commands_and_cluster_defaults_cannot_delete_or_reshape_the_registry() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     let (at, client) = (node.broker.addr(), &mut node.broker.connect());
     set_for_cluster(client, "log.cleanup.policy=compact");
-    katomic(at, "topic create _schemas -p 1");
+    katomic("topic create _schemas -p 1").bootstrap(at).until_ok();
     assert_eq!(register(&node.http, "s", 1), 1);
     for words in [
         "rpk topic delete -r .*",
@@ -79,7 +76,7 @@ fn topic_commands_and_cluster_defaults_cannot_delete_or_reshape_the_registry() {
         assert_refused(at, words);
     }
     assert_eq!(replace_settings(client, (2, "_schemas"), "max.message.bytes=2000000"), E::PolicyViolation.code());
-    katomic(at, "topic configs _schemas --set max.message.bytes=2000000");
+    katomic("topic configs _schemas --set max.message.bytes=2000000").bootstrap(at).until_ok();
     set_for_cluster(client, "log.cleanup.policy=delete");
     assert_eq!(delete_records(client), E::PolicyViolation.code());
     assert_eq!([1, 2].map(|mark| register(&node.http, "s", mark)), [1, 2]);
@@ -88,7 +85,7 @@ fn topic_commands_and_cluster_defaults_cannot_delete_or_reshape_the_registry() {
 #[test]
 fn no_producer_transaction_proxy_or_atomic_write_reaches_the_registrys_topic() {
     let proxy = port();
-    let Some(node) = Node::start(&[&format!("katomic.http.proxy.addr={proxy}")]) else { return };
+    let Some(node) = Registry::start(&[&format!("katomic.http.proxy.addr={proxy}")]) else { return };
     let (client, refused) = (&mut node.broker.connect(), E::PolicyViolation.code());
     register(&node.http, "s", 1);
     assert_eq!(write_tombstone(client), refused);
@@ -107,39 +104,33 @@ fn no_producer_transaction_proxy_or_atomic_write_reaches_the_registrys_topic() {
     // An external registry takes over in this order.
     node.produce(r#"{"keytype":"NOOP","magic":0}"#, None);
     join_as_registry(client);
-    assert_eq!([write_tombstone(client), delete_topic(client)], [0, E::TopicDeletionDisabled.code()]);
+    assert_eq!([write_tombstone(client), client.delete_topic("_schemas")], [0, E::TopicDeletionDisabled.code()]);
 }
 
 #[test]
 fn ids_outlive_the_topic_and_the_leader_and_a_leader_without_a_listener_protects_it() {
     let Some(mut cluster) = Cluster::start(&[LISTENER]) else { return };
     let leader = cluster.await_leader();
-    assert_eq!(register(&cluster.http[leader % 3], "s", 1), 1);
-    katomic(&cluster.addrs[0], "topic delete _schemas --erase-registry");
+    assert_eq!(register(&cluster.nodes[leader % 3].http, "s", 1), 1);
+    katomic("topic delete _schemas --erase-registry").bootstrap(&cluster.node(1).kafka).until_ok();
     cluster.kill(leader);
-    assert_eq!([0, 1].map(|at| register(&cluster.http[(leader + at) % 3], "t", at)), [1_001, 1_002]);
+    assert_eq!([0, 1].map(|at| register(&cluster.nodes[(leader + at) % 3].http, "t", at)), [1_001, 1_002]);
     (1..=3).for_each(|node| cluster.restart(node, &["katomic.registry.addr="]));
-    cluster.while_led(|leader| {
-        let client = &mut cluster.connect(leader).unwrap();
-        assert_eq!(
-            [write_tombstone(client), delete_topic(client)],
-            [E::PolicyViolation.code(), E::TopicDeletionDisabled.code()]
-        );
-    });
+    assert_protected(&cluster);
 }
 
 #[test]
 fn an_external_registry_may_reshape_trim_and_delete_its_topic_and_its_ids_stay_taken() {
-    let Some(mut node) = Node::start(&[]) else { return };
+    let Some(mut node) = Registry::start(&[]) else { return };
     let (client, group) = (&mut node.broker.connect(), members::group());
     let member = members::first_member(client, &group, "sr", &"{}".into(), None);
     members::sync(client, &group, "sr", &member);
-    katomic(node.broker.addr(), CREATE);
+    katomic(CREATE).bootstrap(node.broker.addr()).until_ok();
     node.produce_version(("s", 1), 4_100, json!({ "schema": schema(1) }));
     assert_eq!(register(&node.http, "s", 1), 4_100);
-    katomic(node.broker.addr(), "topic configs _schemas --set cleanup.policy=delete");
-    katomic(node.broker.addr(), "topic add-partitions _schemas --total 2");
-    assert_eq!([delete_records(client), delete_topic(client)], [0, 0]);
+    katomic("topic configs _schemas --set cleanup.policy=delete").bootstrap(node.broker.addr()).until_ok();
+    katomic("topic add-partitions _schemas --total 2").bootstrap(node.broker.addr()).until_ok();
+    assert_eq!([delete_records(client), client.delete_topic("_schemas")], [0, 0]);
     members::leave(client, &group, &member);
     node.broker.restart();
     assert_eq!(register(&node.http, "t", 2), 5_001);
@@ -147,18 +138,18 @@ fn an_external_registry_may_reshape_trim_and_delete_its_topic_and_its_ids_stay_t
 
 #[test]
 fn a_served_topic_under_the_policy_delete_keeps_its_records_until_the_protection_is_off() {
-    let Some(mut node) = Node::start(&["log.retention.check.interval.ms=100"]) else { return };
+    let Some(mut node) = Registry::start(&["log.retention.check.interval.ms=100"]) else { return };
     let (at, client) = (node.broker.addr(), &mut node.broker.connect());
-    katomic(at, "topic create _schemas -p 1");
+    katomic("topic create _schemas -p 1").bootstrap(at).until_ok();
     node.produce_version(("s", 1), 1, json!({ "schema": schema(1) }));
     assert_eq!(register(&node.http, "s", 1), 1);
-    katomic(at, "topic configs _schemas --set retention.ms=1 --set segment.ms=1");
+    katomic("topic configs _schemas --set retention.ms=1 --set segment.ms=1").bootstrap(at).until_ok();
     // Retention must not happen.
     std::thread::sleep(Duration::from_secs(2));
     assert_eq!((records(client, 0).len(), delete_records(client)), (1, E::PolicyViolation.code()));
     set_for_cluster(client, UNPROTECTED);
     assert_eq!(delete_records(client), 0);
-    katomic(at, "topic configs _schemas --set cleanup.policy=compact");
+    katomic("topic configs _schemas --set cleanup.policy=compact").bootstrap(at).until_ok();
     node.broker.restart();
     assert_eq!(register(&node.http, "t", 2), 1_001);
 }
@@ -170,22 +161,16 @@ fn a_topic_that_an_earlier_release_has_written_is_protected_once_a_node_serves_i
     let batch = crate::compacting::keyed(now_ms(), Compression::None, &[(Some(KEY), Some(value))]);
     // Without a listener, it is an ordinary topic.
     for deletion in [Some("topic delete _schemas"), None] {
-        katomic(&cluster.addrs[0], CREATE);
+        katomic(CREATE).bootstrap(&cluster.node(1).kafka).until_ok();
         cluster.while_led(|leader| {
             let client = &mut cluster.connect(leader).unwrap();
-            assert_eq!(crate::producing::produce(client, &topic(), vec![(0, batch.clone())], 9)[0].error_code, 0);
+            assert_eq!(client.produce(&topic(), batch.clone()).error_code, 0);
         });
-        deletion.into_iter().for_each(|words| katomic(&cluster.addrs[0], words));
+        deletion.into_iter().for_each(|words| _ = katomic(words).bootstrap(&cluster.node(1).kafka).until_ok());
     }
     let (follower, http) = (cluster.await_leader() % 3 + 1, port());
     cluster.restart(follower, &[&LISTENER.replace("{http}", &http)]);
     decided(&http, "GET /schemas/ids/1", &[], "").ok();
-    cluster.while_led(|leader| {
-        let client = &mut cluster.connect(leader).unwrap();
-        assert_eq!(
-            [write_tombstone(client), delete_topic(client)],
-            [E::PolicyViolation.code(), E::TopicDeletionDisabled.code()]
-        );
-    });
+    assert_protected(&cluster);
     assert_eq!(register(&http, "t", 2), 2);
 }

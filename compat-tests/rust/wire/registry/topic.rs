@@ -30,12 +30,9 @@ pub fn await_compaction(http: &str, data_dir: &Path, subject: &str) {
 
 #[test]
 fn the_id_of_a_hard_deleted_schema_is_not_given_again_after_compaction_and_a_restart() {
-    let Some(mut node) =
-        Node::start(&[UNPROTECTED, "log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1000"])
-    else {
-        return;
-    };
-    katomic(node.broker.addr(), COMPACTS_AT_ONCE);
+    let settings = [UNPROTECTED, "log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=1000"];
+    let Some(mut node) = Registry::start(&settings) else { return };
+    katomic(COMPACTS_AT_ONCE).bootstrap(node.broker.addr()).until_ok();
     assert_eq!(["kept", "gone"].map(|name| register(&node.http, name, name)), [1, 2]);
     // Compaction takes this for another key.
     let value = json!({ "id": 2, "schema": schema("gone") }).to_string();
@@ -49,9 +46,9 @@ fn the_id_of_a_hard_deleted_schema_is_not_given_again_after_compaction_and_a_res
 
 #[test]
 fn an_external_registry_stays_the_only_writer_until_it_leaves_its_group() {
-    let Some(node) = Node::start(&[]) else { return };
+    let Some(node) = Registry::start(&[]) else { return };
     assert_eq!(node.send("GET /subjects", "").ok(), json!([]));
-    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
     let (mut external, group) = (node.broker.connect(), members::group());
     let member = members::first_member(&mut external, &group, "sr", &r#"{"master_eligibility":true}"#.into(), None);
     members::sync(&mut external, &group, "sr", &member);
@@ -75,21 +72,13 @@ fn an_external_registry_stays_the_only_writer_until_it_leaves_its_group() {
 
 #[test]
 fn the_registry_reads_only_committed_records_of_a_send_order_topic() {
-    let Some(node) = Node::start(&[UNPROTECTED, "katomic.default.txn.order=send"]) else { return };
+    let Some(node) = Registry::start(&[UNPROTECTED, "katomic.default.txn.order=send"]) else { return };
     assert_eq!(register(&node.http, "first", "first"), 1);
     let mut sender = crate::send_order::Sender::new(&node.broker, true);
     for (subject, id, is_commit) in [("aborted", 7, false), ("committed", 8, true)] {
         let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1 }).to_string();
         let value = json!({ "subject": subject, "version": 1, "id": id, "schema": schema(subject) }).to_string();
-        let mut batch = crate::compacting::keyed(now_ms(), Compression::None, &[(Some(&key), Some(&value))]);
-        let writer = sender.producer.writer;
-        // The attributes, and then the producer id, epoch and sequence.
-        batch = crate::client::patched(&batch, 22, &[0x10]);
-        batch = crate::client::patched(
-            &batch,
-            43,
-            &[&writer.id.to_be_bytes()[..], &writer.epoch.to_be_bytes(), &[0; 4]].concat(),
-        );
+        let batch = crate::client::keyed_by(sender.producer.writer, 0, key, &value);
         assert!(sender.send_batch(&topic(), &batch) > 0);
         assert_eq!(node.send("GET /subjects", "").ok(), json!(["first"]));
         sender.end(is_commit);
@@ -100,8 +89,8 @@ fn the_registry_reads_only_committed_records_of_a_send_order_topic() {
 
 #[test]
 fn a_write_that_the_old_registry_has_ignored_does_not_win() {
-    let Some(node) = Node::start(&[]) else { return };
-    katomic(node.broker.addr(), "topic create _schemas -p 1 -c cleanup.policy=compact");
+    let Some(node) = Registry::start(&[]) else { return };
+    katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
     // Redpanda's nodes have raced, and a copy without gaps has lowered the offsets.
     let races = [("a", 40, 1, "won"), ("a", 40, 1, "lost"), ("b", 42, 2, "won"), ("late", 40, 1, "lost")];
     for (writer, (subject, seq, id, mark)) in races.into_iter().enumerate() {

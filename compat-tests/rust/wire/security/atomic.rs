@@ -6,7 +6,8 @@ use base64::Engine;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::atomic::{LISTENER, Reply, post, send};
+use crate::atomic::{LISTENER, post, send};
+use crate::harness::http::Reply;
 
 pub fn login(user: &str, password: &str) -> String {
     format!("Authorization: Basic {}", base64::engine::general_purpose::STANDARD.encode(format!("{user}:{password}")))
@@ -14,12 +15,8 @@ pub fn login(user: &str, password: &str) -> String {
 
 /// Sends a write with a key, and repeats it while the node has no leader or lags.
 fn write(address: &str, user: &str, key: &str, body: &Value) -> Reply {
-    let (headers, mut reply) = ([login(user, PASSWORD), format!("Idempotency-Key: {key}")], None);
-    until("the request is decided", || {
-        reply = post(address, &[&headers[0], &headers[1]], &body.to_string());
-        reply.as_ref().is_some_and(|reply| reply.status < 500)
-    });
-    reply.unwrap()
+    let headers = [&*login(user, PASSWORD), &format!("Idempotency-Key: {key}")];
+    found("the request is decided", || post(address, &headers, &body.to_string()).filter(|reply| reply.status < 500))
 }
 
 #[test]
@@ -27,9 +24,9 @@ fn an_atomic_write_to_a_secured_node_needs_currently_valid_credentials() {
     let node = Secured::start(&[LISTENER]);
     node.run("topic create t; user create ann; acl create --allow-principal ann --operation write --topic t");
     let body = json!({ "records": [{ "topic": "t" }] }).to_string();
-    let status = |headers: &[&str]| post(&node.http[0], headers, &body).unwrap().status;
-    send(&node.http[0], "GET /status/ready", &[], "").unwrap().ok();
-    assert_eq!(send(&node.http[0], "GET /v1/groups/g/offsets", &[], "").unwrap().status, 401);
+    let status = |headers: &[&str]| post(&node.nodes[0].http, headers, &body).unwrap().status;
+    send(&node.nodes[0].http, "GET /status/ready", &[], "").unwrap().ok();
+    assert_eq!(send(&node.nodes[0].http, "GET /v1/groups/g/offsets", &[], "").unwrap().status, 401);
     let (right, wrong) = (login("ann", PASSWORD), login("ann", "wrong"));
     assert_eq!([status(&[]), status(&[&right]), status(&[&wrong]), status(&[&right])], [401, 200, 401, 200]);
     node.run("user delete ann");
@@ -52,7 +49,7 @@ fn every_node_checks_acls_for_atomic_writes_and_scopes_idempotency_keys_by_user(
     let condition = |topic: &str| json!([{ "topic": topic, "partition": 0, "end_offset": 0 }]);
     let out = json!([{ "topic": "out" }]);
     let allowed = json!({ "records": out, "offsets": [offset("g", "in")], "conditions": condition("in") });
-    for (node, http) in (0..).zip(&cluster.http) {
+    for (node, Machine { http, .. }) in (0..).zip(&cluster.nodes) {
         until("the node knows the users", || write(http, "bob", "none", &json!({})).status == 400);
         for (body, error) in [
             (json!({ "records": [{ "topic": "out" }, { "topic": "closed" }] }), "TOPIC_AUTHORIZATION_FAILED"),
@@ -79,7 +76,7 @@ fn a_quota_slows_down_atomic_writes_also_on_new_connections() {
     node.run("topic create t; quota set --for-user admin producer_byte_rate=40_000");
     let (body, began) = (json!({ "records": [{ "topic": "t", "value": "v".repeat(20_000) }] }), Instant::now());
     // Two requests are the burst, and each further one costs half a second.
-    (0..8).for_each(|key| drop(write(&node.http[0], "admin", &key.to_string(), &body).ok()));
+    (0..8).for_each(|key| drop(write(&node.nodes[0].http, "admin", &key.to_string(), &body).ok()));
     assert!(began.elapsed() >= Duration::from_millis(1_900), "{:?}", began.elapsed());
 }
 
@@ -88,14 +85,14 @@ fn an_unauthenticated_http_listener_stays_closed_in_production_unless_listed_as_
     let mut node = Secured::new(1, &[LISTENER, "listener.name.http-proxy.katomic.http.login=false"]);
     node.variables.push(("KATOMIC_MODE", "production".into()));
     node.restart();
-    assert!(TcpStream::connect(&node.http[0]).is_err() && node.log().contains("stays closed"));
+    assert!(TcpStream::connect(&node.nodes[0].http).is_err() && node.log().contains("stays closed"));
     node.settings.push("katomic.unsecured.ports=http-proxy".into());
     node.restart();
     node.run(
         "topic create t; topic create open; acl create --allow-principal ANONYMOUS --operation write --topic open",
     );
     let status =
-        |topic| post(&node.http[0], &[], &json!({ "records": [{ "topic": topic }] }).to_string()).unwrap().status;
+        |topic| post(&node.nodes[0].http, &[], &json!({ "records": [{ "topic": topic }] }).to_string()).unwrap().status;
     assert_eq!([status("t"), status("open")], [403, 200]);
 }
 
@@ -119,6 +116,6 @@ pub fn https_status(node: &Secured, name: Option<&str>, path: &str, body: &str) 
     let tls = TlsConfig::builder().root_certs([certificate("ca")].into()).client_cert(name.map(own));
     let config = ureq::config::Config::builder().tls_config(tls.unversioned_rustls_crypto_provider(provider).build());
     let agent = config.proxy(None).http_status_as_error(false).build().new_agent();
-    let request = agent.post(format!("https://{}{path}", node.http[0])).content_type("application/json");
+    let request = agent.post(format!("https://{}{path}", node.nodes[0].http)).content_type("application/json");
     request.send(body).ok().map(|response| response.status().as_u16())
 }

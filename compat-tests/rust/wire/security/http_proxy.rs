@@ -2,16 +2,15 @@
 
 use std::time::{Duration, Instant};
 
-use base64::Engine;
 use serde_json::json;
 
+use super::atomic::login;
 use super::*;
 use crate::atomic::LISTENER;
 use crate::http_proxy::{JSON, Proxy, receive, values};
 
 fn as_user(address: &str, user: &str) -> Proxy {
-    let login = base64::engine::general_purpose::STANDARD.encode(format!("{user}:{PASSWORD}"));
-    let proxy = Proxy { headers: format!("Authorization: Basic {login}\r\n"), ..Proxy::at(address) };
+    let proxy = Proxy { login: Some(login(user, PASSWORD)), ..Proxy::at(address) };
     until("the node knows the user", || proxy.get("/brokers").status == 200);
     proxy
 }
@@ -26,7 +25,7 @@ fn every_node_applies_the_acls_of_the_user_and_hides_the_instances_of_others() {
          acl create --allow-principal ann --operation read --topic in --group g; user create ann",
     );
     let denied = (403, "TOPIC_AUTHORIZATION_FAILED");
-    for (node, address) in (0..).zip(&cluster.http) {
+    for (node, Machine { http: address, .. }) in (0..).zip(&cluster.nodes) {
         let (ann, admin) = (as_user(address, "ann"), as_user(address, "admin"));
         assert_eq!(Proxy::at(address).get("/topics").status, 401);
         assert_eq!(ann.get("/topics").ok(), json!(["in", "out"]));
@@ -55,7 +54,7 @@ fn every_node_applies_the_acls_of_the_user_and_hides_the_instances_of_others() {
 fn a_deleted_user_or_a_new_password_ends_a_waiting_fetch_and_a_deleted_users_instance_leaves() {
     let node = Secured::start(&[LISTENER, "num.partitions=1", "group.consumer.heartbeat.interval.ms=100"]);
     node.run("topic create t; user create ann; user create bob; acl create --allow-principal * --operation read --topic t --group g");
-    let [ann, bob, admin] = ["ann", "bob", "admin"].map(|user| as_user(&node.http[0], user));
+    let [ann, bob, admin] = ["ann", "bob", "admin"].map(|user| as_user(&node.nodes[0].http, user));
     ann.consumer("t", json!({}));
     let waiting =
         [&ann, &bob].map(|it| it.begin("GET /topics/t/partitions/0/records?offset=0&timeout=60000", JSON, ""));
@@ -71,7 +70,7 @@ fn a_deleted_user_or_a_new_password_ends_a_waiting_fetch_and_a_deleted_users_ins
 fn a_quota_slows_down_fetches_also_on_new_connections() {
     let node = Secured::start(&[LISTENER, "num.partitions=1"]);
     node.run("topic create t; quota set --for-user admin consumer_byte_rate=40_000");
-    let admin = as_user(&node.http[0], "admin");
+    let admin = as_user(&node.nodes[0].http, "admin");
     admin.produce("t", json!([{ "value": "v".repeat(20_000) }]));
     let began = Instant::now();
     // Two responses are the burst, and each further one costs half a second.

@@ -3,15 +3,14 @@
 use kafka_protocol::messages as m;
 
 use super::ports::with_tls;
-use super::{PASSWORD, Secured, name, text};
-use crate::client::{Broker, until};
+use super::{PASSWORD, Secured};
+use crate::harness::{Broker, is_foreign, katomic, until};
 use crate::link::{await_round, await_status, command, status};
+use crate::requests::{name, text};
 
 #[test]
 fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_rights_and_shows_no_password() {
-    let Some(mut source) =
-        std::env::var("BOOTSTRAP").is_err().then(|| with_tls(3, &["connections.max.reauth.ms=2000"]))
-    else {
+    let Some(mut source) = (!is_foreign()).then(|| with_tls(3, &["connections.max.reauth.ms=2000"])) else {
         return;
     };
     source.restart();
@@ -23,18 +22,12 @@ fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_right
         format!("ssl.truststore.location={}", source.path("ca.pem").display()),
     ];
     std::fs::write(source.path("client.properties"), client.join("\n")).unwrap();
-    let bootstrap = format!("bootstrap.servers={}", source.addresses[0][0]);
+    let bootstrap = format!("bootstrap.servers={}", source.nodes[0].kafka);
     let settings: Vec<String> = client.iter().chain([&bootstrap]).map(|it| format!("katomic.link.{it}")).collect();
     let node = Broker::start_with(&settings.iter().map(String::as_str).collect::<Vec<_>>());
     let admin = node.admin().unwrap();
-    let link = |source: &Secured, words: &str| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command.current_dir(&source.dir).args(["link", "--admin-addr", admin]).args(words.split(' '));
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        String::from_utf8(output.stdout).unwrap()
-    };
-    link(&source, "create --topics in --groups g");
+    let link = |words: &str| katomic(&format!("link --admin-addr {admin} {words}")).current_dir(&source.dir).run().ok();
+    link("create --topics in --groups g");
     until("the denial of _schemas is shown", || status(admin)["stopped"].to_string().contains("_schemas"));
     source.run("acl create --allow-principal User:link --operation read,describe_configs --topic in,_schemas");
     source.run("acl create --allow-principal User:link --operation describe --group g");
@@ -42,14 +35,13 @@ fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_right
     for leader in [1, 2, 0, 1] {
         std::thread::scope(|scope| {
             scope.spawn(|| source.try_run("topic produce in", &lines).unwrap());
-            let transfer = format!("cluster transfer --to {leader} --admin-addr {}", source.addresses[0][1]);
+            let transfer = format!("cluster transfer --to {leader} --admin-addr {}", source.nodes[0].admin);
             until("the source has another leader", || source.try_run(&transfer, "").is_ok());
         });
         await_round(admin);
     }
-    let (theirs, ours) = (&source.addresses[0][0], node.addr());
-    let verified =
-        link(&source, &format!("verify --source {theirs} --source-config client.properties --bootstrap {ours}"));
+    let (theirs, ours) = (&source.nodes[0].kafka, node.addr());
+    let verified = link(&format!("verify --source {theirs} --source-config client.properties --bootstrap {ours}"));
     assert!(verified.contains("Compared 4001 records"), "{verified}");
     let pages =
         ["/v1/link", "/v1/node_config", "/v1/cluster_config", "/metrics"].map(|path| node.page(path).unwrap().1);
@@ -58,11 +50,11 @@ fn the_link_follows_new_leaders_renews_its_login_needs_only_the_documented_right
 
 /// Starts a source whose user `link` may read the topic `in`. Returns it with the settings that link a node to it.
 fn source_with_user() -> Option<(Secured, [String; 4])> {
-    let source = std::env::var("BOOTSTRAP").is_err().then(|| Secured::start(&[]))?;
+    let source = (!is_foreign()).then(|| Secured::start(&[]))?;
     source.run("user create link; topic create in; topic produce in");
     source.run("acl create --allow-principal User:link --operation read,describe_configs --topic in,_schemas");
     let (bootstrap, password) =
-        (format!("bootstrap.servers={}", source.addresses[0][0]), format!("sasl.password={PASSWORD}"));
+        (format!("bootstrap.servers={}", source.nodes[0].kafka), format!("sasl.password={PASSWORD}"));
     let settings = [&*bootstrap, "security.protocol=SASL_PLAINTEXT", "sasl.username=link", &*password];
     Some((source, settings.map(|it| format!("katomic.link.{it}"))))
 }
@@ -87,7 +79,7 @@ fn the_link_follows_the_sources_acls_and_quotas_keeps_this_clusters_own_and_list
     let Some((source, settings)) = source_with_user() else { return };
     let mut here = Secured::start(&settings.each_ref().map(String::as_str));
     let link = |here: &Secured, words: &str| {
-        here.try_run(&format!("link {words} --admin-addr {}", here.addresses[0][1]), "").unwrap_or_else(|error| error)
+        here.try_run(&format!("link {words} --admin-addr {}", here.nodes[0].admin), "").unwrap_or_else(|error| error)
     };
     let set_quota = |at: &Secured, user: &str, rate: f64| {
         use m::alter_client_quotas_request::{EntityData, EntryData, OpData};
@@ -112,7 +104,7 @@ fn the_link_follows_the_sources_acls_and_quotas_keeps_this_clusters_own_and_list
     [(&source, "ann", 1e6), (&source, "bob", 2e6), (&source, "own", 3e6), (&here, "own", 4e6)]
         .into_iter()
         .for_each(|(at, user, rate)| set_quota(at, user, rate));
-    here.run(&format!("link create --topics in --groups g --acls --quotas --admin-addr {}", here.addresses[0][1]));
+    here.run(&format!("link create --topics in --groups g --acls --quotas --admin-addr {}", here.nodes[0].admin));
     until("the missing right is named", || link(&here, "status").contains("needs Describe on the cluster"));
     source.run("acl create --allow-principal User:link --operation describe,describe_configs --cluster");
     source.run("acl create --allow-principal User:link --operation describe --group *");

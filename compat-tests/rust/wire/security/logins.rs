@@ -48,7 +48,7 @@ fn a_failed_login_is_delayed_and_looks_the_same_for_known_and_unknown_users() {
 #[test]
 fn a_sasl_session_expires_with_either_handshake_version_unless_reauthenticated() {
     let node = Secured::start(&["connections.max.reauth.ms=3000"]);
-    let mut socket = TcpStream::connect(&node.addresses[0][0]).unwrap();
+    let mut socket = TcpStream::connect(&node.nodes[0].kafka).unwrap();
     let mut old = Client::over(socket.try_clone().unwrap());
     assert_eq!(old.ask(&m::SaslHandshakeRequest::default().with_mechanism(text("PLAIN")), 0).unwrap().error_code, 0);
     let (token, mut length) = (format!("\0admin\0{PASSWORD}"), [1; 4]);
@@ -134,17 +134,8 @@ fn no_secret_appears_in_logs_traces_metrics_dumps_or_files() {
     let request = m::AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]);
     assert_eq!(node.log_in("admin").ask(&request, 0).unwrap().results[0].error_code, 0);
     assert_eq!(plain(&mut node.connect(), "nobody", PASSWORD).unwrap().error_code, 58);
-    assert_eq!(
-        ports::http(
-            &node,
-            0,
-            "POST /v1/security/users",
-            Some("admin"),
-            &format!(r#"{{"username":"c","password":"{PASSWORD}"}}"#)
-        )
-        .0,
-        200
-    );
+    let user = format!(r#"{{"username":"c","password":"{PASSWORD}"}}"#);
+    assert_eq!(ports::http(&node, 0, "POST /v1/security/users", Some("admin"), &user).0, 200);
     let mut client = node.connect();
     client.ask(&m::SaslHandshakeRequest::default().with_mechanism(text("OAUTHBEARER")), 1).unwrap();
     let bearer =

@@ -16,12 +16,13 @@ mod stale;
 use std::io::Write;
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 
 use kafka_protocol::messages as m;
-use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, port, until};
+use super::client::Client;
+use super::harness::http::page_of;
+use super::harness::{Katomic, Machine, Node, found, http, issue_certificates, katomic, port, until};
+use super::requests::{creation_of, name, new_topic, text};
 
 const PASSWORD: &str = "correct-horse-battery";
 
@@ -34,21 +35,9 @@ const SASL: [&str; 5] = [
     "super.users=User:admin",
 ];
 
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
-}
-
-fn name(topic: &str) -> m::TopicName {
-    m::TopicName(text(topic))
-}
-
 /// Secured nodes that run in one directory. Their first user is `admin`, and every user has [`PASSWORD`].
 struct Secured {
-    nodes: Vec<Child>,
-    /// The Kafka, admin and peer address of each node.
-    addresses: Vec<[String; 3]>,
-    /// What `{http}` in a setting stands for at each node.
-    http: Vec<String>,
+    nodes: Vec<Machine>,
     settings: Vec<String>,
     /// Variables for the nodes and for the commands.
     variables: Vec<(&'static str, String)>,
@@ -58,16 +47,16 @@ struct Secured {
 impl Secured {
     /// Prepares nodes with [`SASL`] and further settings, which override those.
     fn new(nodes: usize, settings: &[&str]) -> Self {
-        let addresses: Vec<_> = (0..nodes).map(|_| [port(), port(), port()]).collect();
+        let dir = tempfile::tempdir().unwrap();
+        let nodes: Vec<_> = (0..nodes).map(|id| Machine::within(&dir, id)).collect();
         let variables = vec![
             ("RP_BOOTSTRAP_USER", format!("admin:{PASSWORD}")),
             ("KATOMIC_USER", "admin".to_owned()),
             ("KATOMIC_PASSWORD", PASSWORD.to_owned()),
-            ("KATOMIC_BOOTSTRAP", addresses[0][0].clone()),
+            ("KATOMIC_BOOTSTRAP", nodes[0].kafka.clone()),
         ];
         let settings = SASL.iter().chain(settings).map(ToString::to_string).collect();
-        let http = (0..nodes).map(|_| port()).collect();
-        Self { nodes: Vec::new(), addresses, http, settings, variables, dir: tempfile::tempdir().unwrap() }
+        Self { nodes, settings, variables, dir }
     }
 
     fn start(settings: &[&str]) -> Self {
@@ -80,48 +69,28 @@ impl Secured {
         self.dir.path().join(file)
     }
 
-    fn command(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command.current_dir(&self.dir).envs(self.variables.iter().cloned());
-        command
+    fn command(&self, words: &str) -> Katomic {
+        katomic(words).current_dir(&self.dir).envs(self.variables.clone())
     }
 
     /// Stops the nodes that run with SIGTERM, starts all, and waits until they serve.
     fn restart(&mut self) {
-        for node in &mut self.nodes {
-            rustix::process::kill_process(rustix::process::Pid::from_child(node), rustix::process::Signal::TERM)
-                .unwrap();
-            node.wait().unwrap();
+        self.nodes.iter_mut().for_each(Machine::terminate);
+        let node = Node::of(self.command("serve")).settings(&self.settings);
+        let node = if self.nodes.len() > 1 { node.seeds(&self.nodes) } else { node.without(&["--rpc-addr"]) };
+        for (id, machine) in self.nodes.iter_mut().enumerate() {
+            machine.start(&node.clone().flags(&format!("--node-id {id}")).data_dir(format!("data-{id}")));
         }
-        let seeds: Vec<&str> = self.addresses.iter().map(|[.., rpc]| rpc.as_str()).collect();
-        let launch = |(id, [kafka, admin, rpc]): (usize, &[String; 3])| {
-            let log = std::fs::File::options().append(true).create(true).open(self.path("log")).unwrap();
-            let mut command = self.command();
-            command.args(["serve", "--node-id", &id.to_string(), "--data-dir", &format!("data-{id}")]);
-            command.args(["--kafka-addr", kafka, "--admin-addr", admin]);
-            if seeds.len() > 1 {
-                command.args(["--rpc-addr", rpc, "--seeds", &seeds.join(",")]);
-            }
-            let set = |setting: &String| ["--set".to_owned(), setting.replace("{http}", &self.http[id])];
-            command.args(self.settings.iter().flat_map(set)).stderr(log).spawn().unwrap()
-        };
-        self.nodes = self.addresses.iter().enumerate().map(launch).collect();
-        for [kafka, admin, _] in &self.addresses {
-            until("the node is ready", || self.try_run(&format!("health --admin-addr {admin}"), "").is_ok());
-            until("the node serves", || self.try_run(&format!("topic list --bootstrap {kafka}"), "").is_ok());
+        for machine in &self.nodes {
+            self.command("health").admin(&machine.admin).until_ok();
+            self.command("topic list --bootstrap").arg(&machine.kafka).until_ok();
         }
     }
 
     /// Runs `katomic` with these words and this input. Returns its standard output, or its standard error.
     fn try_run(&self, words: &str, input: &str) -> Result<String, String> {
-        let mut command = self.command();
-        command.args(words.split(' ')).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().unwrap();
-        // A command that fails early does not read its input.
-        let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
-        let output = child.wait_with_output().unwrap();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        let output = self.command(words).run_with(input);
+        if output.is_ok { Ok(output.out) } else { Err(output.err) }
     }
 
     /// Runs commands, separated by semicolons, and returns the output of the last. `user create` gets the password.
@@ -131,7 +100,7 @@ impl Secured {
     }
 
     fn connect(&self) -> Client {
-        Client::over(TcpStream::connect(&self.addresses[0][0]).unwrap())
+        Client::connect(&self.nodes[0].kafka).unwrap()
     }
 
     fn log_in(&self, user: &str) -> Client {
@@ -141,23 +110,11 @@ impl Secured {
     }
 
     fn log(&self) -> String {
-        String::from_utf8_lossy(&std::fs::read(self.path("log")).unwrap()).into_owned()
+        self.nodes.iter().map(Machine::log).collect()
     }
 
     fn metrics(&self) -> String {
-        super::client::page_of(&self.addresses[0][1], "/metrics").unwrap().1
-    }
-}
-
-impl Drop for Secured {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            let _ = node.kill();
-            let _ = node.wait();
-        }
-        if std::thread::panicking() && !self.nodes.is_empty() {
-            eprintln!("--- the nodes' log\n{}", self.log());
-        }
+        page_of(&self.nodes[0].admin, "/metrics").unwrap().1
     }
 }
 

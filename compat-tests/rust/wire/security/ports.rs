@@ -1,46 +1,22 @@
 //! TLS on all three ports, forwarding with a principal, and the admin port's login.
 
-use std::io::Read;
-
-use base64::Engine;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
-
+use super::atomic::login;
 use super::*;
-
-/// Writes `ca.pem`, and a file with a certificate and its key for each name.
-fn issue(node: &Secured, names: &[&str]) {
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-    std::fs::write(node.path("ca.pem"), issuer.pem()).unwrap();
-    for name in names {
-        let (mut params, key) =
-            (CertificateParams::new(["127.0.0.1".to_owned()]).unwrap(), KeyPair::generate().unwrap());
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, *name);
-        let pem = params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
-        std::fs::write(node.path(&format!("{name}.pem")), pem).unwrap();
-    }
-}
 
 pub fn with_tls(nodes: usize, settings: &[&str]) -> Secured {
     let tls =
         ["listener.security.protocol.map=SASL_SSL", "ssl.keystore.location=node.pem", "ssl.truststore.location=ca.pem"];
     let mut secured = Secured::new(nodes, &[&tls, settings].concat());
     secured.variables.push(("KATOMIC_TLS_CA", "ca.pem".into()));
-    issue(&secured, &["node", "ADMIN", "ann"]);
+    issue_certificates(secured.dir.path(), &["127.0.0.1"], &["node", "ADMIN", "ann"]);
     secured
 }
 
 /// Sends a request to a node's plain admin port, and returns the status and the body.
 pub fn http(nodes: &Secured, node: usize, line: &str, user: Option<&str>, body: &str) -> (u16, String) {
-    let basic = |user| base64::engine::general_purpose::STANDARD.encode(format!("{user}:{PASSWORD}"));
-    let login = user.map_or(String::new(), |user| format!("Authorization: Basic {}\r\n", basic(user)));
-    let (mut stream, mut response) = (TcpStream::connect(&nodes.addresses[node][1]).unwrap(), String::new());
-    let request = format!("{line} HTTP/1.0\r\n{login}Content-Length: {}\r\n\r\n{body}", body.len());
-    stream.write_all(request.as_bytes()).unwrap();
-    stream.read_to_string(&mut response).unwrap();
-    (response[9..12].parse().unwrap(), response.split_once("\r\n\r\n").unwrap().1.to_owned())
+    let login = user.map(|user| login(user, PASSWORD));
+    let reply = http::send(&nodes.nodes[node].admin, line, login.as_deref().as_slice(), body).unwrap();
+    (reply.status, reply.text)
 }
 
 #[test]
@@ -56,7 +32,7 @@ fn records_from_segment_files_arrive_whole_over_tls_and_certificates_are_reloade
     assert!(node.try_run("topic list --tls=false", "").unwrap_err().contains("needs --tls"));
 
     std::fs::copy(node.path("ca.pem"), node.path("old-ca.pem")).unwrap();
-    issue(&node, &["node"]);
+    issue_certificates(node.dir.path(), &["127.0.0.1"], &["node"]);
     until("the new certificate is used", || node.try_run("topic list", "").is_ok());
     assert!(node.try_run("topic list --tls-ca old-ca.pem", "").unwrap_err().contains("certificate"));
     std::fs::write(node.path("node.pem"), "half-written").unwrap();
@@ -85,7 +61,7 @@ fn a_client_certificate_names_the_principal() {
     assert!(node.try_run("topic create u --tls-cert ann.pem", "").unwrap_err().contains("TopicAuthorizationFailed"));
     assert!(node.try_run("topic list --tls-cert node.pem", "").is_err(), "no rule matches it");
     assert!(node.try_run("topic list --tls-cert=", "").unwrap_err().contains("CertificateRequired"));
-    assert!(node.try_run(&format!("health --tls=false --admin-addr {}", node.addresses[0][1]), "").is_err());
+    assert!(node.try_run(&format!("health --tls=false --admin-addr {}", node.nodes[0].admin), "").is_err());
 }
 
 #[test]
@@ -94,7 +70,7 @@ fn followers_forward_requests_with_the_clients_principal_over_peer_tls() {
         with_tls(3, &["katomic.rpc.tls=require", "katomic.rpc.principals=User:CN=node", "katomic.proxy=true"]);
     cluster.restart();
     cluster.run("topic create t; acl create --allow-principal * --host 127.0.0.1 --operation read,write --topic t");
-    for (node, [kafka, _, rpc]) in cluster.addresses.iter().enumerate() {
+    for (node, Machine { kafka, rpc, .. }) in cluster.nodes.iter().enumerate() {
         let user = format!(r#"{{"username":"u{node}","password":"{PASSWORD}","algorithm":"SCRAM-SHA-256"}}"#);
         assert_eq!(http(&cluster, node, "POST /v1/security/users", Some("admin"), &user).0, 200);
         let run = |words: &str| cluster.try_run(&format!("{words} --bootstrap {kafka} --user u{node}"), "record");
@@ -103,7 +79,7 @@ fn followers_forward_requests_with_the_clients_principal_over_peer_tls() {
         assert_eq!(run("topic consume t").unwrap().lines().count(), node + 1);
         assert!(run("topic delete t").unwrap_err().contains("TopicAuthorizationFailed"));
 
-        let mut stranger = Client::over(TcpStream::connect(rpc).unwrap());
+        let mut stranger = Client::connect(rpc).unwrap();
         stranger.write(&[40, 0, 0, 0]);
         assert!(stranger.is_closed());
     }

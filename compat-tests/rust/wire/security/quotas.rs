@@ -48,11 +48,7 @@ fn fetch_request_and_controller_mutation_quotas_throttle_their_clients() {
     assert!((15_000..20_000).contains(&fetched.throttle_time_ms), "{}", fetched.throttle_time_ms);
     assert!(fetched.responses[0].partitions[0].records.as_ref().unwrap().len() > 20_000);
     assert!(client("busy").ask(&m::MetadataRequest::default(), 12).unwrap().throttle_time_ms > 0);
-    let topic = m::create_topics_request::CreatableTopic::default()
-        .with_name(name("u"))
-        .with_num_partitions(20)
-        .with_replication_factor(1);
-    let created = client("admin").ask(&m::CreateTopicsRequest::default().with_topics(vec![topic]), 7).unwrap();
+    let created = client("admin").ask(&creation_of(new_topic("u", 20)), 7).unwrap();
     assert!(created.topics[0].error_code == 0 && (15_000..=19_000).contains(&created.throttle_time_ms), "{created:?}");
     assert_eq!(node.run("quota list").lines().count(), 4);
 }

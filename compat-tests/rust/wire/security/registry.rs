@@ -6,7 +6,8 @@ use serde_json::json;
 
 use super::atomic::{https_status, login};
 use super::*;
-use crate::registry::{FORBIDDEN, LISTENER, Reply, UNAUTHORIZED, body, decided, join_as_registry, write_tombstone};
+use crate::harness::http::Reply;
+use crate::registry::{FORBIDDEN, LISTENER, UNAUTHORIZED, body, decided, join_as_registry, write_tombstone};
 
 const LEVEL: &str = r#"{"compatibility":"FULL"}"#;
 const MODE: &str = r#"{"mode":"READWRITE"}"#;
@@ -20,7 +21,7 @@ fn every_user_may_register_at_every_node_but_modes_and_hard_deletes_need_a_super
     let mut cluster = Secured::new(3, &[LISTENER]);
     cluster.restart();
     cluster.run("acl create --deny-principal * --operation all --topic _schemas; user create ann");
-    for (id, http) in (1..).zip(&cluster.http) {
+    for (id, Machine { http, .. }) in (1..).zip(&cluster.nodes) {
         until("the node knows the user", || ask(http, "ann", "GET /subjects", "").status == 200);
         decided(http, "GET /status/ready", &[], "").ok();
         assert_eq!(ask(http, "ann", "POST /subjects/s/versions", &body(id)).ok()["id"], id);
@@ -39,10 +40,10 @@ fn every_user_may_register_at_every_node_but_modes_and_hard_deletes_need_a_super
 #[test]
 fn with_authorization_the_acls_of_a_subjects_topic_decide_and_lists_are_filtered() {
     let node = Secured::start(&[LISTENER, "schema_registry_enable_authorization=true"]);
-    let ann = |line: &str, body: &str| ask(&node.http[0], "ann", line, body);
+    let ann = |line: &str, body: &str| ask(&node.nodes[0].http, "ann", line, body);
     node.run("user create ann");
     for (subject, mark) in [("t-value", 1), ("secret-value", 1), ("secret-value", 2)] {
-        ask(&node.http[0], "admin", &format!("POST /subjects/{subject}/versions"), &body(mark)).ok();
+        ask(&node.nodes[0].http, "admin", &format!("POST /subjects/{subject}/versions"), &body(mark)).ok();
     }
     let known = body(1);
     let reads = ["GET /schemas/ids/1", "GET /subjects/t-value/versions/1", "POST /subjects/t-value"];
@@ -87,10 +88,10 @@ fn write_on_all_topics_changes_no_schema_even_in_the_group_of_a_registry() {
     let copied = (Some(r#"{"keytype":"SCHEMA","subject":"c","version":1}"#), Some(r#"{"id":1,"schema":"[]"}"#));
     let batch =
         crate::compacting::keyed(crate::client::now_ms(), kafka_protocol::records::Compression::None, &[copied]);
-    crate::producing::produce(&mut node.log_in("external"), &name("_schemas"), vec![(0, batch)], 9);
-    ask(&node.http[0], "ann", "GET /schemas/ids/1", "").ok();
+    node.log_in("external").produce(&name("_schemas"), batch);
+    ask(&node.nodes[0].http, "ann", "GET /schemas/ids/1", "").ok();
     assert_eq!(codes(), [refused, 0], "the built-in registry has only served the topic");
-    ask(&node.http[0], "ann", "POST /subjects/s/versions", &body(1)).ok();
+    ask(&node.nodes[0].http, "ann", "POST /subjects/s/versions", &body(1)).ok();
     assert_eq!(codes(), [refused; 2]);
     join_as_registry(&mut member);
     assert_eq!(codes(), [refused, 0]);
@@ -124,7 +125,7 @@ fn a_bearer_token_names_the_principal_at_both_ports_unless_it_is_expired_or_fore
         let signed = format!("{}.{}", encode(br#"{"alg":"ES256"}"#), encode(claims.as_bytes()));
         let signature = signer.sign(&aws_lc_rs::rand::SystemRandom::new(), signed.as_bytes()).unwrap();
         let header = format!("Authorization: Bearer {signed}.{}", encode(signature.as_ref()));
-        assert_eq!(decided(&node.http[0], "PUT /mode", &[&header], MODE).status, status, "{claims}");
+        assert_eq!(decided(&node.nodes[0].http, "PUT /mode", &[&header], MODE).status, status, "{claims}");
         assert_eq!(decided(&proxy, "GET /v1/groups/g/offsets", &[&header], "").status, status, "{claims}");
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns the salt with which a node challenges a user.
 fn salt(address: &str, user: &str) -> Option<String> {
-    let mut client = Client::over(TcpStream::connect(address).unwrap());
+    let mut client = Client::connect(address).unwrap();
     client.ask(&m::SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256")), 1)?;
     let first = m::SaslAuthenticateRequest::default().with_auth_bytes(format!("n,,n={user},r=x").into());
     Some(String::from_utf8_lossy(&client.ask(&first, 2)?.auth_bytes).split(',').nth(1)?.to_owned())
@@ -19,7 +19,7 @@ fn a_secured_node_without_a_leader_disconnects_clients_instead_of_using_stale_cr
         plain(&mut cluster.connect(), "ann", PASSWORD).is_some_and(|it| it.error_code == 0)
     });
     let mut ann = cluster.log_in("ann");
-    cluster.nodes[1..].iter_mut().for_each(|node| node.kill().unwrap());
+    cluster.nodes[1..].iter_mut().for_each(Machine::kill);
     until("a request is not judged", || {
         ann.ask(&m::FindCoordinatorRequest::default().with_key(text("g")), 3).is_none()
     });
@@ -33,10 +33,10 @@ fn the_salt_of_an_unknown_user_is_the_same_on_all_nodes_and_after_a_restart() {
     for _ in 0..2 {
         cluster.restart();
         until("the nodes agree", || {
-            let all: Vec<_> = cluster.addresses.iter().map(|[kafka, ..]| salt(kafka, "nobody")).collect();
+            let all: Vec<_> = cluster.nodes.iter().map(|node| salt(&node.kafka, "nobody")).collect();
             all.iter().all(|it| it.is_some() && *it == all[0]).then(|| agreed.push(all[0].clone())).is_some()
         });
     }
-    assert!(agreed[0] == agreed[1] && agreed[0] != salt(&cluster.addresses[0][0], "another"));
+    assert!(agreed[0] == agreed[1] && agreed[0] != salt(&cluster.nodes[0].kafka, "another"));
     assert!(!ports::http(&cluster, 0, "GET /v1/cluster_config", Some("admin"), "").1.contains("seed"));
 }

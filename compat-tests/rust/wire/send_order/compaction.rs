@@ -1,19 +1,9 @@
 //! A replica that leads before it has caught up with compaction.
 
-use bytes::Bytes;
-use kafka_protocol::records::Compression;
-
 use super::*;
-use crate::client::{Writer, now_ms, patched};
-use crate::compacting::keyed;
+use crate::client::keyed_by;
 
 const KEYS: usize = 20;
-
-fn record(writer: Writer, key: &str, value: &str) -> Bytes {
-    let plain = keyed(now_ms(), Compression::None, &[(Some(key), Some(value))]);
-    let producer = [&writer.id.to_be_bytes()[..], &writer.epoch.to_be_bytes(), &[0; 4]].concat();
-    patched(&patched(&plain, 43, &producer), 22, &[0x10])
-}
 
 /// Returns the committed values of the first partition.
 fn read_all(client: &mut Client, topic: &m::TopicName) -> Vec<String> {
@@ -39,18 +29,14 @@ fn a_follower_that_was_away_during_compactions_shows_no_aborted_record_once_it_l
     let mut sender = Sender::over(at_leader(&cluster), &transactional_id(), true);
     for key in (0..KEYS).map(|key| key.to_string()) {
         for (value, is_commit) in [("old", true), (&*key, true), ("aborted", false)] {
-            sender.send_batch(&topic, &record(sender.producer.writer, &key, value));
+            sender.send_batch(&topic, &keyed_by(sender.producer.writer, 0, &key, value));
             sender.end(is_commit);
         }
     }
     let count_old = |values: &[String]| values.iter().filter(|value| *value == "old").count();
     until("the leader has compacted", || count_old(&read_all(&mut at_leader(&cluster), &topic)) <= 1);
     cluster.restart(follower, &[]);
-    until("the follower leads", || {
-        let (admin, to) = (&cluster.admin[leader - 1], follower.to_string());
-        crate::data_dir::katomic(&["cluster", "--admin-addr", admin, "transfer", "--to", &to]);
-        cluster.leader() == Some(follower)
-    });
+    cluster.transfer(leader, follower);
     until("it has compacted too", || {
         let values = read_all(&mut cluster.connect(follower).unwrap(), &topic);
         let newest = values.iter().filter(|value| *value != "old").cloned();

@@ -10,19 +10,17 @@ use kafka_protocol::ResponseError as E;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 
 use super::changing::{SET, change};
-use super::client::{Broker, Client, NOBODY, batch, committed_of, until};
-use super::cluster::Cluster;
-use super::settings::{BROKER, TOPIC, is_foreign};
+use super::client::{Client, NOBODY, batch, batches_of, committed_of};
+use super::harness::{Broker, Cluster, found, katomic, until};
+use super::requests::{BROKER, LATEST, TOPIC};
 use super::transactions::{Producer, transactional_id};
-use super::{fetching, producing};
+use super::{fetching, offsets};
 
 pub const SEND: (&str, &str) = ("katomic.txn.order", "send");
 const UNCOMMITTED: i8 = 0;
 const COMMITTED: i8 = 1;
-const LATEST: i64 = -1;
 
 /// What a consumer makes of one partition in a Fetch response.
 #[derive(Debug)]
@@ -41,15 +39,9 @@ impl Read {
         let bytes = fetched.records.clone().unwrap_or_default();
         let listed = fetched.aborted_transactions.iter().flatten();
         let aborted: Vec<(i64, i64)> = listed.map(|it| (it.producer_id.0, it.first_offset)).collect();
-        let (mut rest, mut next_offset) = (&bytes[..], None);
-        while !rest.is_empty() {
-            let number = |at: usize| i64::from(i32::from_be_bytes(rest[at..at + 4].try_into().unwrap()));
-            next_offset = Some(i64::from_be_bytes(rest[..8].try_into().unwrap()) + number(23) + 1);
-            rest = &rest[12 + number(8) as usize..];
-        }
         Self {
             records: committed_of(bytes.clone(), &aborted),
-            next_offset,
+            next_offset: batches_of(bytes).pop().map(|(next, _)| next),
             aborted: aborted.iter().map(|(_, first_offset)| *first_offset).collect(),
             ends: (fetched.last_stable_offset, fetched.high_watermark),
         }
@@ -82,12 +74,9 @@ fn fetch(client: &mut Client, topic: &m::TopicName, isolation: i8, from: i64) ->
 }
 
 fn listed(client: &mut Client, topic: &m::TopicName, isolation: i8, timestamp: i64) -> i64 {
-    let partition = ListOffsetsPartition::default().with_current_leader_epoch(-1).with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default().with_name(topic.clone()).with_partitions(vec![partition]);
-    let request = m::ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(isolation);
-    let response = client.ask(&request.with_topics(vec![topic]), 7).unwrap();
-    assert_eq!(response.topics[0].partitions[0].error_code, 0);
-    response.topics[0].partitions[0].offset
+    let part = offsets::listed(client, &offsets::request(topic, 0, timestamp).with_isolation_level(isolation), 7);
+    assert_eq!(part.error_code, 0);
+    part.offset
 }
 
 /// Waits for a last stable offset and a high watermark. Kafka appends its markers after it has answered EndTxn.
@@ -97,7 +86,7 @@ fn await_ends(client: &mut Client, topic: &m::TopicName, ends: (i64, i64)) {
 }
 
 fn plain(client: &mut Client, topic: &m::TopicName, value: &str) -> i64 {
-    producing::produce(client, topic, vec![(0, batch(NOBODY, -1, &[value]))], 9)[0].base_offset
+    client.produce(topic, batch(NOBODY, -1, &[value])).base_offset
 }
 
 /// A producer of either transaction protocol that writes to first partitions.
@@ -126,10 +115,9 @@ impl Sender {
 
     pub fn send_batch(&mut self, topic: &m::TopicName, batch: &bytes::Bytes) -> i64 {
         assert!(self.is_tv2 || self.producer.add(&[topic], 3) == [0]);
-        let mut result = (0, 0);
-        until("the previous transaction is over", || {
-            result = self.producer.produce(topic, batch.clone(), if self.is_tv2 { 12 } else { 9 });
-            ![E::ConcurrentTransactions.code(), E::NotEnoughReplicas.code()].contains(&result.0)
+        let result = found("the previous transaction is over", || {
+            let result = self.producer.produce(topic, batch.clone(), if self.is_tv2 { 12 } else { 9 });
+            (![E::ConcurrentTransactions.code(), E::NotEnoughReplicas.code()].contains(&result.0)).then_some(result)
         });
         assert_eq!(result.0, 0);
         result.1
@@ -206,10 +194,7 @@ fn an_abort_does_not_hide_its_producers_next_transaction_from_any_offset() {
 
 #[test]
 fn a_producer_changes_to_tv2_and_keeps_its_sequences_after_a_timeout_under_an_earlier_leader() {
-    if is_foreign() {
-        return;
-    }
-    let mut broker = Broker::start();
+    let Some(mut broker) = Broker::own(&[]) else { return };
     let (topic, mut sender) = (topic(&broker), Sender::new(&broker, false));
     let init = m::InitProducerIdRequest::default().with_transactional_id(Some(sender.producer.id.clone()));
     let init = init.with_transaction_timeout_ms(2_000).with_producer_id((-1).into()).with_producer_epoch(-1);
@@ -241,10 +226,7 @@ fn a_fetch_that_ends_between_two_abort_markers_lists_the_longer_transaction_too(
 
 #[test]
 fn one_commit_covers_topics_of_both_orders() {
-    let broker = Broker::start();
-    if is_foreign() {
-        return;
-    }
+    let Some(broker) = Broker::own(&[]) else { return };
     let (sent, staged, client) = (topic(&broker), broker.topic(1), &mut broker.connect());
     let mut sender = Sender::new(&broker, true);
     for (is_commit, offset) in [(false, 0), (true, 2)] {
@@ -262,10 +244,7 @@ fn one_commit_covers_topics_of_both_orders() {
 
 #[test]
 fn a_commit_without_a_marker_is_read_after_an_abort_in_send_order() {
-    let broker = Broker::start();
-    if is_foreign() {
-        return;
-    }
+    let Some(broker) = Broker::own(&[]) else { return };
     let (topic, client, mut sender) = (topic(&broker), &mut broker.connect(), Sender::new(&broker, false));
     sender.transact(&topic, "aborted", false);
     assert_eq!(change(client, TOPIC, &topic, &[(SEND.0, SET, Some("commit"))], 1), 0);
@@ -276,10 +255,7 @@ fn a_commit_without_a_marker_is_read_after_an_abort_in_send_order() {
 
 #[test]
 fn the_default_order_applies_to_existing_topics_except_deduplicated_ones() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start_with(&["katomic.default.txn.order=send"]);
+    let Some(broker) = Broker::own(&["katomic.default.txn.order=send"]) else { return };
     let settings = [&[][..], &[(SEND.0, "commit")], &[("katomic.dedupe.header", "id")]];
     let (topics, client) = (settings.map(|settings| broker.topic_with(1, settings)), &mut broker.connect());
     let mut sender = Sender::new(&broker, true);
@@ -298,16 +274,12 @@ fn the_default_order_applies_to_existing_topics_except_deduplicated_ones() {
 
 #[test]
 fn send_order_is_refused_below_feature_level_2() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start_with(&["katomic.feature.level.max=1"]);
+    let Some(broker) = Broker::own(&["katomic.feature.level.max=1"]) else { return };
     let (topic, client) = (broker.topic(1), &mut broker.connect());
     assert_eq!(change(client, TOPIC, &topic, &[(SEND.0, SET, Some("send"))], 1), E::InvalidConfig.code());
     let default = [("katomic.default.txn.order", SET, Some("send"))];
     assert_eq!(change(client, BROKER, "", &default, 1), E::InvalidRequest.code());
-    let (_, said) =
-        crate::data_dir::katomic(&["topic", "create", "t", "-c", "katomic.txn.order=send", "-b", broker.addr()]);
+    let said = katomic("topic create t -c katomic.txn.order=send -b").arg(broker.addr()).run().text();
     assert!(said.contains("needs feature level 2"), "{said}");
 }
 

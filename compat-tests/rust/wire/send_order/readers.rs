@@ -3,17 +3,9 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::atomic::LISTENER;
-use crate::client::{fresh, port};
-use crate::http_proxy::{Proxy, column};
+use crate::client::fresh;
+use crate::http_proxy::column;
 use crate::members::commit_of;
-
-fn katomic(broker: &Broker, words: &str) -> String {
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_katomic"));
-    let output = command.args(words.split(' ')).env("KATOMIC_BOOTSTRAP", broker.addr()).output().unwrap();
-    assert!(output.status.success(), "{words}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
 
 /// Writes the committed values 1 and 2 at offsets 2 and 6, among aborted records. The 9 at offset 10 stays open.
 fn filled(broker: &Broker) -> (m::TopicName, Sender) {
@@ -30,9 +22,9 @@ fn both_consume_commands_show_only_committed_records_and_end_at_the_last_stable_
     let broker = Broker::start();
     let (topic, mut sender) = filled(&broker);
     let consumed = || {
-        let own = katomic(&broker, &format!("topic consume {} --format %o=%v,", topic.as_str()));
+        let own = broker.cli(&["topic", "consume", &topic, "--format", "%o=%v,"]).run().ok();
         let words = format!("rpk topic consume {} -o :end -f %o=%v, --brokers {}", topic.as_str(), broker.addr());
-        assert_eq!(katomic(&broker, &words), own);
+        assert_eq!(katomic(&words).bootstrap(broker.addr()).run().ok(), own);
         own
     };
     assert_eq!(consumed(), "2=1,6=2,");
@@ -43,11 +35,7 @@ fn both_consume_commands_show_only_committed_records_and_end_at_the_last_stable_
 
 #[test]
 fn the_http_proxy_returns_only_committed_records() {
-    if is_foreign() {
-        return;
-    }
-    let proxy = Proxy::at(&port());
-    let broker = Broker::start_with(&[&LISTENER.replace("{http}", &proxy.address)]);
+    let Some((broker, proxy)) = crate::http_proxy::start(&[]) else { return };
     let (topic, mut sender) = filled(&broker);
     let from = |offset: i64| {
         let query = format!("offset={offset}&timeout=200&max_bytes=100000");
@@ -63,19 +51,15 @@ fn the_http_proxy_returns_only_committed_records() {
 
 #[test]
 fn a_group_that_has_read_every_committed_record_has_no_lag_and_loses_nothing_to_retention() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start_with(&["log.retention.check.interval.ms=50"]);
+    let Some(broker) = Broker::own(&["log.retention.check.interval.ms=50"]) else { return };
     let (topic, client, group) = (topic(&broker), &mut broker.connect(), m::GroupId(fresh("group")));
     let mut sender = Sender::new(&broker, true);
     sender.transact(&topic, "read", true);
     sender.transact(&topic, "aborted", false);
     assert_eq!(client.ask(&commit_of(&group, &topic, 1), 8).unwrap().topics[0].partitions[0].error_code, 0);
     let figures = || {
-        let (_, page) = broker.page(&format!("/v1/groups/retention?group={}", group.as_str())).unwrap();
-        let window = serde_json::from_str::<Value>(&page).unwrap()["windows"][0].take();
-        let described = katomic(&broker, &format!("group describe {} --json", group.as_str()));
+        let window = broker.json(&format!("/v1/groups/retention?group={}", group.as_str()))["windows"][0].take();
+        let described = broker.cli(&["group", "describe", &group, "--json"]).run().ok();
         let lag = serde_json::from_str::<Value>(&described).unwrap()[0]["lag"].take();
         json!([lag, window["lag_records"], window["lost_records"]])
     };

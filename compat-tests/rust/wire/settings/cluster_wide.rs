@@ -4,19 +4,20 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};
 
-use super::{BROKER, delete, described, init, is_foreign, produced};
+use super::{delete, described, init, produced};
 use crate::changing::{SET, change};
-use crate::client::{Broker, asked, fresh, until};
-use crate::cluster::Cluster;
+use crate::client::fresh;
+use crate::harness::http::page_of;
+use crate::harness::{Broker, Cluster, http, until};
+use crate::requests::BROKER;
 
 pub fn put(admin: &str, body: &Value) -> (u16, Value) {
-    let request = ureq::put(format!("http://{admin}/v1/cluster_config")).config();
-    let mut response = request.proxy(None).http_status_as_error(false).build().send(body.to_string()).unwrap();
-    (response.status().as_u16(), serde_json::from_str(&response.body_mut().read_to_string().unwrap()).unwrap())
+    let reply = http::send(admin, "PUT /v1/cluster_config", &[], &body.to_string()).unwrap().expect_json();
+    (reply.status, reply.body)
 }
 
 fn get(admin: &str, query: &str) -> (u16, Value) {
-    let (code, body) = asked(admin, "GET", &format!("/v1/cluster_config{query}")).unwrap();
+    let (code, body) = page_of(admin, &format!("/v1/cluster_config{query}")).unwrap();
     (code, serde_json::from_str(&body).unwrap())
 }
 
@@ -28,9 +29,9 @@ fn a_cluster_config_set_at_a_follower_applies_at_once_and_survives_failover() {
         "auto_create_topics_enabled": true, "default_topic_partitions": "4", "transaction_max_timeout_ms": "2h",
         "log_message_timestamp_type": "LogAppendTime", "kafka_nodelete_topics": [topic.as_str()],
     });
-    let follower = cluster.await_leader() % 3;
-    until("the change is taken", || put(&cluster.admin[follower], &json!({ "upsert": upsert, "remove": [] })).0 == 200);
-    let changed = get(&cluster.admin[follower], "?include_defaults=false").1;
+    let follower = cluster.node(cluster.await_leader() % 3 + 1);
+    until("the change is taken", || put(&follower.admin, &json!({ "upsert": upsert, "remove": [] })).0 == 200);
+    let changed = get(&follower.admin, "?include_defaults=false").1;
     assert_eq!((changed.as_object().unwrap().len(), &changed["transaction_max_timeout_ms"]), (5, &json!(7_200_000)));
     let check = |cluster: &Cluster| {
         cluster.while_led(|leader| {
@@ -50,10 +51,7 @@ fn a_cluster_config_set_at_a_follower_applies_at_once_and_survives_failover() {
 
 #[test]
 fn kafka_and_admin_apis_share_cluster_configs_and_a_removal_restores_the_nodes_value() {
-    if is_foreign() {
-        return;
-    }
-    let mut broker = Broker::start_with(&["transaction.max.timeout.ms=5000", "log.retention.hours=2"]);
+    let Some(mut broker) = Broker::own(&["transaction.max.timeout.ms=5000", "log.retention.hours=2"]) else { return };
     let operations = [("transaction.max.timeout.ms", SET, Some("1m")), ("log_segment_size", SET, Some("2MiB"))];
     assert_eq!(change(&mut broker.connect(), BROKER, "", &operations, 1), 0);
     broker.restart();
@@ -74,10 +72,7 @@ fn kafka_and_admin_apis_share_cluster_configs_and_a_removal_restores_the_nodes_v
 
 #[test]
 fn a_cluster_config_update_with_one_invalid_setting_changes_nothing_and_gives_the_reason() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start();
+    let Some(broker) = Broker::own(&[]) else { return };
     let admin = broker.admin().unwrap();
     for (name, value, reason) in [
         ("tls_min_version", json!("v1.3"), "only at start"),

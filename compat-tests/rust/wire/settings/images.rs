@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::client::{page_of, port, until};
+use crate::harness::http::{has_status, page_of};
+use crate::harness::{Katomic, Machine, Node, katomic, port, until};
 
 const SASL: &str = "listeners=SASL_PLAINTEXT://:9092\n";
 /// The variables of the image of Katomic 0.2, without its data directory.
@@ -41,14 +41,6 @@ impl Report {
     }
 }
 
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
-    }
-}
-
 impl Container {
     fn of(variables: &str) -> Self {
         Self { dir: tempfile::tempdir().unwrap(), variables: BTreeMap::new() }.with(variables)
@@ -77,28 +69,24 @@ impl Container {
         self
     }
 
-    fn command(&self, words: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_katomic"));
-        command.current_dir(&self.dir).envs(&self.variables).args(words.split_whitespace());
-        command
+    fn command(&self, words: &str) -> Katomic {
+        katomic(words).current_dir(&self.dir).envs(&self.variables)
     }
 
     fn check(&self, words: &str) -> Report {
-        let output = self.command(&format!("config check --json {words}")).output().unwrap();
-        Report(serde_json::from_slice(&output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+        let output = self.command(&format!("config check --json {words}")).run();
+        Report(output.out.parse().unwrap(), output.err)
     }
 
-    /// Starts a node on loopback, and returns it with its admin address once it is ready.
-    fn run(&self, words: &str) -> (Running, String) {
-        let admin = port();
-        let mut command = self.command(&format!("{words} --admin-addr {admin}"));
-        let node = Running(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
-        until("the node is ready", || page_of(&admin, "/v1/status/ready").is_some_and(|(status, _)| status == 200));
-        (node, admin)
+    /// Starts a node without these flags, and waits until it is ready.
+    fn run(&self, words: &str, omitted: &'static [&str]) -> Machine {
+        let machine = Node::of(self.command(words)).without(omitted).spawn();
+        until("the node is ready", || has_status(&machine.admin, "ready"));
+        machine
     }
 
     fn run_once(&self) {
-        self.run(&format!("serve --kafka-addr {} --rpc-addr {}", port(), port()));
+        self.run("serve", &["--data-dir"]);
     }
 }
 
@@ -196,8 +184,8 @@ fn two_nodes_form_one_cluster_by_rpks_variables_and_follow_them_after_a_restart(
     let node = |rpc: &str| Container::of(&format!("REDPANDA_KAFKA_ADDRESS={} REDPANDA_RPC_ADDRESS={rpc}", port()));
     let (first, second) = (node(&seed), node(&port()).with(&format!("REDPANDA_SEEDS={seed}")));
     assert_eq!(second.check(start).value("seeds"), seed);
-    let running = [first.run(start), second.run(start)];
-    let brokers = || serde_json::from_str::<Vec<Value>>(&page_of(&running[0].1, "/v1/brokers")?.1).ok();
+    let running = [&first, &second].map(|node| node.run(start, &["--kafka-addr", "--rpc-addr", "--data-dir"]));
+    let brokers = || serde_json::from_str::<Vec<Value>>(&page_of(&running[0].admin, "/v1/brokers")?.1).ok();
     until("the first knows both", || brokers().is_some_and(|all| all.len() == 2));
     assert_eq!(second.check(start).value("seeds"), seed);
 }

@@ -1,33 +1,20 @@
 //! Settings on the command line, in files and in the environment.
 
-use std::process::Command;
-
 use kafka_protocol::error::ResponseError as E;
 
-use super::{BROKER, TOPIC, delete, described, init, is_foreign, produced};
-use crate::client::{Broker, port, until};
-
-const KATOMIC: &str = env!("CARGO_BIN_EXE_katomic");
-
-/// Starts a node as `redpanda start`, with these further words.
-pub fn redpanda(words: &str) -> Broker {
-    let mut shell = Command::new("sh");
-    // The arguments after the program begin with `serve`.
-    shell.args(["-c", &format!("shift; exec \"$0\" redpanda start \"$@\" {words}"), KATOMIC]);
-    Broker::start_by(shell, &[])
-}
+use super::{delete, described, init, produced};
+use crate::harness::{Broker, Node, Output, Signal, until};
+use crate::requests::{BROKER, TOPIC};
 
 #[test]
 fn topic_and_transaction_defaults_set_by_redpanda_names_take_effect() {
-    if is_foreign() {
-        return;
-    }
-    let broker = redpanda(
+    let node = Node::redpanda().flags(
         "--set redpanda.log_cleanup_policy=compact --set redpanda.delete_retention_ms=-1 --mode prod \
          --set redpanda.log_message_timestamp_type=LogAppendTime --set redpanda.transaction_max_timeout_ms 1h \
          --set redpanda.retention_bytes=null --set redpanda.raft_heartbeat_interval_ms=100 --smp 1 \
          --set schema_registry_client.retries=3 --set redpanda.default_topic_partition=2",
     );
+    let Some(broker) = node.start_own() else { return };
     let (compacted, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(produced(&mut client, &compacted, "no key").error_code, E::InvalidRecord.code());
     assert_eq!(described(&mut client, TOPIC, &compacted, "cleanup.policy"), "compact");
@@ -53,29 +40,23 @@ fn an_unsupported_or_mistyped_retention_setting_fails_startup() {
         (&["redpanda.cloud_storage_azure_container=c"], "Azure and Google Cloud Storage are not supported"),
         (&["num.partition=3"], "did you mean num.partitions?"),
     ] {
-        let mut command = Command::new(KATOMIC);
-        command.args(["redpanda", "start", "--kafka-addr", &port(), "--admin-addr", &port(), "--data-dir"]);
-        command.arg(dir.path()).args(settings.iter().flat_map(|setting| ["--set", setting]));
         // The other modes only warn of this one.
-        command.args(settings[0].contains("local_strict").then_some("--mode=production"));
-        let output = command.output().unwrap();
-        let log = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && log.contains(reason), "{settings:?}: {log}");
+        let mode = if settings[0].contains("local_strict") { "--mode=production" } else { "" };
+        let Output { code, err: log, .. } =
+            Node::redpanda().data_dir(dir.path()).settings(settings).flags(mode).refusal();
+        assert!(code == Some(2) && log.contains(reason), "{settings:?}: {log}");
     }
 }
 
 #[test]
 fn settings_from_a_kafka_server_properties_file_take_effect() {
-    if is_foreign() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("server.properties");
     let text = "\u{feff}# Saved on Windows\r\nprocess.roles=broker,controller\r\nnode.id=7\r\nnum.io.threads=8\r\n\
                 log.segment.bytes=1MiB\r\ndefault.replication.factor=3\r\nmin.insync.replicas=2\r\n\
                 offsets.topic.replication.factor=3\r\ndelete.topic.enable = False\r\ncompression.type=zstd\r\n";
     std::fs::write(&file, text).unwrap();
-    let broker = Broker::start_with_file(&file);
+    let Some(broker) = Node::serve().config(&file).start_own() else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(described(&mut client, BROKER, "7", "log.segment.bytes"), "1048576");
     assert_eq!(produced(&mut client, &topic, "one voter is enough").error_code, 0);
@@ -86,10 +67,7 @@ fn settings_from_a_kafka_server_properties_file_take_effect() {
 
 #[test]
 fn a_broker_wide_segment_size_rolls_segments_before_and_after_a_restart() {
-    if is_foreign() {
-        return;
-    }
-    let mut broker = Broker::start_with(&["log_segment_size=1KiB"]);
+    let Some(mut broker) = Broker::own(&["log_segment_size=1KiB"]) else { return };
     let (topic, value) = (broker.topic(1), "x".repeat(600));
     for _ in 0..2 {
         let mut client = broker.connect();
@@ -97,22 +75,18 @@ fn a_broker_wide_segment_size_rolls_segments_before_and_after_a_restart() {
         broker.terminate();
         broker.restart();
     }
-    let files = std::fs::read_dir(broker.data_dir().unwrap().join(format!("topics/{}-0", topic.as_str()))).unwrap();
-    assert_eq!(files.filter(|file| file.as_ref().unwrap().path().extension().unwrap() == "log").count(), 4);
+    assert_eq!(broker.segment_sizes(&topic).len(), 4);
 }
 
 #[test]
 fn a_reload_changes_a_default_for_existing_topics_with_a_warning() {
-    if is_foreign() {
-        return;
-    }
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "[set]\nlog.cleanup.policy = 'compact'").unwrap();
-    let broker = Broker::start_with_file(file.path());
+    let Some(broker) = Node::serve().config(file.path()).start_own() else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     assert_eq!(produced(&mut client, &topic, "no key").error_code, E::InvalidRecord.code());
     std::fs::write(&file, "").unwrap();
-    broker.signal("-HUP");
+    broker.signal(Signal::HUP);
     until("a record needs no key", || produced(&mut client, &topic, "no key").error_code == 0);
     assert_eq!(described(&mut client, TOPIC, &topic, "cleanup.policy"), "delete");
     assert!(broker.log().contains("replaces a default for topics"), "{}", broker.log());
@@ -120,14 +94,12 @@ fn a_reload_changes_a_default_for_existing_topics_with_a_warning() {
 
 #[test]
 fn settings_from_redpanda_yaml_and_its_bootstrap_file_take_effect() {
-    if is_foreign() {
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let node = "redpanda:\n  node_id: 5\n  rack: left\n  crash_loop_limit: 5\npandaproxy: {}\nrpk: {}\n";
     std::fs::write(dir.path().join("redpanda.yaml"), node).unwrap();
     std::fs::write(dir.path().join(".bootstrap.yaml"), "log_retention_ms: 2d\nkafka_batch_max_bytes: 1GiB\n").unwrap();
-    let broker = redpanda(&format!("--config {}/redpanda.yaml", dir.path().display()));
+    let node = Node::redpanda().flags(&format!("--config {}/redpanda.yaml", dir.path().display()));
+    let Some(broker) = node.start_own() else { return };
     let values = ["broker.rack", "log.retention.ms", "message.max.bytes"];
     let values = values.map(|setting| described(&mut broker.connect(), BROKER, "5", setting));
     assert_eq!(values, ["left", "172800000", "104857600"]);
@@ -136,14 +108,12 @@ fn settings_from_redpanda_yaml_and_its_bootstrap_file_take_effect() {
 
 #[test]
 fn empty_environment_variables_count_as_unset_and_misnamed_ones_are_reported() {
-    if is_foreign() {
-        return;
-    }
-    let mut command = Command::new(KATOMIC);
+    let mut node = Node::serve();
     for name in ["NODE_ID", "MODE", "CONFIG", "SEEDS", "RACK", "SET", "ADVERTISE_KAFKA_ADDR", "ADVERTISE_RPC_ADDR"] {
-        command.env(format!("KATOMIC_{name}"), "");
+        node = node.env(&format!("KATOMIC_{name}"), "");
     }
-    command.env("KATOMIC_DATADIR", "elsewhere").env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
-    let log = Broker::start_by(command, &[]).log();
+    let node = node.env("KATOMIC_DATADIR", "elsewhere").env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
+    let Some(broker) = node.start_own() else { return };
+    let log = broker.log();
     assert!(log.contains("KATOMIC_DATA_DIR") && log.contains("KATOMIC_ADVERTISE_KAFKA_ADDR"), "{log}");
 }

@@ -3,12 +3,14 @@
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages as m;
 
-use super::{TOPIC, described, is_foreign, produced};
+use super::{described, produced};
 use crate::changing::{SET, change};
-use crate::client::{Broker, NOBODY, batch, records_of, until};
-use crate::cluster::{Cluster, fetch, produce_somewhere};
+use crate::client::{NOBODY, batch, records_of};
+use crate::cluster::{fetch, produce_somewhere};
 use crate::fetching::read_all;
+use crate::harness::{Broker, Cluster, katomic, until};
 use crate::producing::request;
+use crate::requests::TOPIC;
 use crate::transactions::{Producer, transactional_id};
 
 /// Sets a topic's setting at whichever node leads.
@@ -21,10 +23,7 @@ fn set(cluster: &Cluster, topic: &m::TopicName, name: &str, value: &str) {
 
 #[test]
 fn every_default_topic_config_of_kafka_and_redpanda_is_accepted() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start();
+    let Some(broker) = Broker::own(&[]) else { return };
     let mut count = 0;
     for section in include_str!("topic_defaults.txt").split("\n\n") {
         let lines = section.lines().filter(|line| !line.starts_with('#'));
@@ -42,10 +41,7 @@ fn every_default_topic_config_of_kafka_and_redpanda_is_accepted() {
 
 #[test]
 fn topic_configs_accept_units_and_mistyped_names_get_invalid_config() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start();
+    let Some(broker) = Broker::own(&[]) else { return };
     let (topic, mut client) = (broker.topic_with(1, &[("retention.ms", "1h")]), broker.connect());
     let mut set = |name, value| change(&mut client, TOPIC, &topic, &[(name, SET, Some(value))], 1);
     assert_eq!([set("Retention.Bytes", "10GB"), set("flush.bytes", "262144")], [0, 0]);
@@ -58,10 +54,7 @@ fn topic_configs_accept_units_and_mistyped_names_get_invalid_config() {
 
 #[test]
 fn a_record_near_the_maximum_request_size_is_stored_and_survives_a_crash() {
-    if is_foreign() {
-        return;
-    }
-    let mut broker = Broker::start();
+    let Some(mut broker) = Broker::own(&[]) else { return };
     let topic = broker.topic_with(1, &[("max.message.bytes", "100MiB")]);
     let (plain, in_transaction) = ("p".repeat((100 << 20) - 1_000), "t".repeat(30_000_000));
     assert_eq!(produced(&mut broker.connect(), &topic, &plain).error_code, 0);
@@ -72,12 +65,7 @@ fn a_record_near_the_maximum_request_size_is_stored_and_survives_a_crash() {
     broker.restart();
     assert!(read_all(&mut broker.connect(), &topic, 0) == expected, "after replaying the log");
     broker.terminate();
-    let checked = std::process::Command::new(env!("CARGO_BIN_EXE_katomic"))
-        .arg("check")
-        .arg(broker.data_dir().unwrap())
-        .output()
-        .unwrap();
-    assert!(checked.status.success(), "{checked:?}");
+    katomic("check").arg(broker.data_dir().unwrap()).run().ok();
     broker.restart();
     assert!(read_all(&mut broker.connect(), &topic, 0) == expected, "from the checkpoint");
 }
@@ -97,10 +85,7 @@ fn a_record_larger_than_an_entry_is_replicated() {
 
 #[test]
 fn a_batch_over_the_first_releases_limit_gets_message_too_large_at_feature_level_0() {
-    if is_foreign() {
-        return;
-    }
-    let broker = Broker::start_with(&["katomic.feature.level.max=0"]);
+    let Some(broker) = Broker::own(&["katomic.feature.level.max=0"]) else { return };
     let topic = broker.topic_with(1, &[("max.message.bytes", "50000000")]);
     assert_eq!(produced(&mut broker.connect(), &topic, &"x".repeat(17 << 20)).error_code, E::MessageTooLarge.code());
 }

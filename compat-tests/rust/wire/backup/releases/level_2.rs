@@ -3,10 +3,10 @@
 use kafka_protocol::records::RecordBatchDecoder;
 use serde_json::json;
 
-use super::{Rig, SETTINGS, has_history, has_tiered_records, katomic, keys, named, open_with, restore};
+use super::{Rig, SETTINGS, cli, has_history, has_tiered_records, keys, named, open_with, restore};
 use crate::atomic::{post, send};
-use crate::client::{port, until};
 use crate::fetching::fetch_bytes;
+use crate::harness::{Output, port, until};
 use crate::members::committed;
 
 /// The body of the atomic write that has a receipt.
@@ -78,12 +78,13 @@ fn has_mirror(rig: &Rig, _: &Ports) {
 }
 
 fn writes_to_the_mirror(rig: &Rig) -> bool {
-    katomic(&["topic", "produce", "mirror", "--brokers", rig.broker.addr()], "new\n").0
+    cli(&["topic", "produce", "mirror", "--brokers", rig.broker.addr()]).run_with("new\n").is_ok
 }
 
 fn promote(rig: &Rig) {
     assert!(!writes_to_the_mirror(rig));
-    let (is_ok, out, err) = katomic(&["link", "promote", "--force", "--admin-addr", rig.broker.admin().unwrap()], "");
+    let Output { is_ok, out, err, .. } =
+        cli(&["link", "promote", "--force", "--admin-addr", rig.broker.admin().unwrap()]).run();
     assert!(is_ok && writes_to_the_mirror(rig), "{out}{err}");
 }
 

@@ -10,12 +10,13 @@ const SECOND_CLUSTER: &str = "this node would be a second cluster";
 fn a_founding_node_that_lost_its_disk_forms_no_second_cluster_and_rejoins_with_a_new_id() {
     let mut nodes = Nodes::formed(3, 0);
     for seeds in [&[][..], &[0]] {
-        nodes.wipe(0);
+        nodes.all[0].erase();
         nodes.start(0, REDPANDA, seeds);
         nodes.await_failure(0, SECOND_CLUSTER);
-        assert!(nodes.log(0).contains("katomic cluster remove 0") && !nodes.log(0).contains(READY_LINES[1]));
+        let log = nodes.all[0].log();
+        assert!(log.contains("katomic cluster remove 0") && !log.contains(READY_LINES[1]));
     }
-    nodes.wipe(0);
+    nodes.all[0].erase();
     nodes.start(0, REDPANDA, &[1, 2]);
     nodes.await_log(0, "member 0 has that address");
     assert_eq!(nodes.id(0), None);
@@ -26,18 +27,18 @@ fn a_founding_node_that_lost_its_disk_forms_no_second_cluster_and_rejoins_with_a
 #[test]
 fn a_wiped_node_that_formed_a_second_cluster_stops_when_its_old_peers_return() {
     let mut nodes = Nodes::formed(3, 0);
-    (1..3).for_each(|at| nodes.kill(at));
-    nodes.wipe(0);
+    (1..3).for_each(|at| nodes.all[at].kill());
+    nodes.all[0].erase();
     nodes.start(0, "serve", &[]);
     nodes.await_voters(&[0]);
     nodes.start(1, "serve", &[0]);
     nodes.await_failure(0, SECOND_CLUSTER);
 
     // It stays stopped, also while no other node calls it.
-    nodes.kill(1);
+    nodes.all[1].kill();
     nodes.start(0, "serve", &[]);
     nodes.await_failure(0, "second-cluster");
-    std::fs::remove_file(nodes.data_dir(0).join("second-cluster")).unwrap();
+    std::fs::remove_file(nodes.all[0].data_dir.join("second-cluster")).unwrap();
     nodes.start(0, "serve", &[]);
     nodes.await_voters(&[0]);
 }
@@ -60,9 +61,9 @@ fn of_two_nodes_with_one_id_one_joins_and_the_other_stops() {
     let mut nodes = Nodes::new(3);
     (1..3).for_each(|at| nodes.start(at, "serve --node-id 4", &[0]));
     nodes.start(0, "serve", &[]);
-    until("one of them stops", || nodes.has_failed(1) || nodes.has_failed(2));
-    let (stopped, joined) = if nodes.has_failed(1) { (1, 2) } else { (2, 1) };
-    let log = nodes.log(stopped);
+    until("one of them stops", || nodes.all[1].has_failed() || nodes.all[2].has_failed());
+    let (stopped, joined) = if nodes.all[1].has_failed() { (1, 2) } else { (2, 1) };
+    let log = nodes.all[stopped].log();
     assert!(log.contains("node 4 is a member already") || log.contains("has a node 4 already"), "{log}");
     assert_eq!((nodes.await_voters(&[0, joined]), nodes.id(stopped)), (vec![0, 4], None));
 }
@@ -94,7 +95,7 @@ fn a_node_that_was_added_and_crashed_before_it_stored_its_id_gets_the_same_one()
     for (words, id) in [("serve", 1), ("serve --node-id 6", 6)] {
         let mut nodes = Nodes::formed(1, 1);
         // A directory in the place of its temporary file makes writing `node.json` fail.
-        let obstacle = nodes.data_dir(1).join("node.json.next");
+        let obstacle = nodes.all[1].data_dir.join("node.json.next");
         std::fs::create_dir_all(&obstacle).unwrap();
         nodes.start(1, words, &[0]);
         nodes.await_failure(1, "node.json");

@@ -1,26 +1,9 @@
 //! A secured cluster admits a node only if its certificate shows that it is one, or if an operator adds it.
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
-
 use super::*;
 
 const SASL: &str = "serve --set listener.security.protocol.map=SASL_PLAINTEXT";
 const CLOSED: &str = "the cluster is secured";
-
-/// Writes `ca.pem`, and a certificate with its key for `node` and for `client`.
-fn issue(nodes: &Nodes) {
-    let mut params = CertificateParams::default();
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-    std::fs::write(nodes.dir.path().join("ca.pem"), issuer.pem()).unwrap();
-    for name in ["node", "client"] {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        let pem = params.signed_by(&key, &issuer).unwrap().pem() + &key.serialize_pem();
-        std::fs::write(nodes.dir.path().join(format!("{name}.pem")), pem).unwrap();
-    }
-}
 
 /// Returns the words that start a node with the certificate of `name`. It trusts that name, and `node`.
 fn with_tls(step: &str, name: &str) -> String {
@@ -47,7 +30,7 @@ fn a_secured_cluster_with_an_unauthenticated_peer_port_adds_nodes_only_manually(
 #[test]
 fn with_peer_tls_required_nodes_join_automatically_by_certificate() {
     let mut nodes = Nodes::new(4);
-    issue(&nodes);
+    issue_certificates(nodes.dir.path(), &[], &["node", "client"]);
     nodes.start(0, &with_tls("use", "node"), &[]);
     nodes.start(1, &with_tls("require", "node"), &[0]);
     // Until the last step, the port takes connections without TLS too.

@@ -1,7 +1,6 @@
 //! `rpk registry`.
 
 use super::*;
-use crate::client::port;
 
 fn with_registry() -> Option<(Rpk, Broker)> {
     let address = port();
