@@ -15,15 +15,22 @@ need_java() {
   need mvn "apt-get install maven"
 }
 
-# A Python with the packages of python/requirements.txt; prints its path.
+# python_venv [FOLDER]: a Python with the packages of FOLDER/requirements.txt, by default python/; prints its path.
 python_venv() {
   need python3 "apt-get install python3 python3-venv"
-  local venv=$COMPAT_CACHE/venv wanted=$COMPAT/python/requirements.txt
-  if ! cmp -s "$wanted" "$venv/installed.txt"; then
-    python3 -m venv "$venv" >&2 || die "python3 -m venv failed; install it with: apt-get install python3-venv"
-    "$venv/bin/pip" install -q -r "$wanted" >&2 || die "pip install -r $wanted failed"
-    cp "$wanted" "$venv/installed.txt"
-  fi
+  local folder=${1:-$COMPAT/python}
+  local venv=$COMPAT_CACHE/${folder##*/}-venv wanted=$folder/requirements.txt
+  [ "${folder##*/}" != python ] || venv=$COMPAT_CACHE/venv
+  mkdir -p "$COMPAT_CACHE"
+  {
+    flock 9
+    if ! cmp -s "$wanted" "$venv/installed.txt"; then
+      echo "installing the packages of $wanted"
+      python3 -m venv --clear "$venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
+      "$venv/bin/pip" install -q --disable-pip-version-check -r "$wanted" || die "pip install -r $wanted failed"
+      cp "$wanted" "$venv/installed.txt"
+    fi
+  } 9>"$venv.lock" >&2
   echo "$venv/bin/python"
 }
 

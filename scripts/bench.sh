@@ -9,6 +9,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 cd "$ROOT"
+export PYTHONPATH=$ROOT/scripts/lib
 need python3 "apt-get install python3 python3-venv"
 case ${1:-} in -h | --help) exec python3 -B scripts/bench/main.py --help ;; esac
 need cargo "the Rust toolchain (README.md)"
@@ -19,15 +20,10 @@ need_java
 # shellcheck source=bench/tools.sh
 . scripts/bench/tools.sh
 
-(cd scripts/bench && python3 -B -m unittest -q test_rounds test_warmup) || die "the benchmark fails its own tests"
 echo "bench: building" >&2
 cache=$COMPAT_CACHE/bench
 mkdir -p "$cache"
-if ! cmp -s scripts/bench/requirements.txt "$cache/installed.txt"; then
-  python3 -m venv --clear "$cache/venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
-  "$cache/venv/bin/pip" install -q --disable-pip-version-check -r scripts/bench/requirements.txt
-  cp scripts/bench/requirements.txt "$cache/installed.txt"
-fi
+python=$(python_venv)
 export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
 cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
 cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
@@ -39,4 +35,4 @@ KATOMIC_BIN=$(KATOMIC_PROFILE=release katomic_bin)
 export KATOMIC_BIN BENCH_DRIVER=$driver BENCH_KAFKA=$kafka_launcher BENCH_FLOOR=$floor_launcher
 export BENCH_RELAY=$FLOOR_CACHE/target/release/relay BENCH_SLOW_SYNC=$cache/slow_sync.so
 export BENCH_WORKER=$COMPAT_CACHE/rust-outbox/release/outbox-worker BENCH_SHARED=$cache/shared
-exec "$cache/venv/bin/python" -B scripts/bench/main.py "$@"
+exec "$python" -B scripts/bench/main.py "$@"

@@ -10,7 +10,6 @@ set -euo pipefail
 case $* in '' | --floor | --no-floor) ;; *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;; esac
 cd "$ROOT"
 CONFIG=$ROOT/scripts/lint
-VENV=$COMPAT_CACHE/lint-venv
 
 need cargo "your Rust toolchain (rustup), 1.95 or later"
 floor=scripts/bench/floor/Cargo.toml
@@ -22,12 +21,8 @@ if [ "$*" = --floor ]; then
 fi
 need git "apt-get install git"
 need shellcheck "apt-get install shellcheck"
-need python3 "apt-get install python3 python3-venv"
-if ! cmp -s "$CONFIG/requirements.txt" "$VENV/installed.txt"; then
-  python3 -m venv --clear "$VENV" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
-  "$VENV/bin/pip" install -q --disable-pip-version-check -r "$CONFIG/requirements.txt" || die "pip install failed"
-  cp "$CONFIG/requirements.txt" "$VENV/installed.txt"
-fi
+VENV=$(python_venv "$CONFIG")
+VENV=${VENV%/bin/python}
 
 python=() shell=()
 # By folder: mypy takes the files of one folder together, and go vet takes a package.

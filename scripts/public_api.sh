@@ -8,7 +8,6 @@ set -euo pipefail
 cd "$ROOT"
 release=${1:-$(tail -n 1 scripts/releases.txt)}
 commit=$(git rev-parse -q --verify "$release^{commit}") || die "no commit $release; a shallow clone needs: git fetch --unshallow"
-python3 -B -m unittest discover -q -s scripts/public_api || die "the comparison fails its own tests"
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 out=$target/public-api
 mkdir -p "$out"

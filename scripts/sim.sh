@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the simulator: real nodes in virtual time (docs/testing.md).
 #
-#   scripts/sim.sh                            the scenarios, 200 seeds and half as many walks
+#   scripts/sim.sh [--tests FILTER...]        the scenarios, 200 seeds and half as many walks; or only some tests
 #   scripts/sim.sh --short [COUNT]            the same with 50 or COUNT seeds, on the dependencies of the debug build
 #   scripts/sim.sh COUNT [FROM]               COUNT seeds, from seed FROM (default 0), on all cores
 #   scripts/sim.sh --seed N                   replays one seed, and prints all that happens
@@ -24,8 +24,8 @@ build_mutants() {
   patch -s -p1 -d "$tree" <scripts/sim/mutants.patch
   # With a version of its own, the copy shares the dependencies' builds but never replaces the real sources' build.
   sed -i 's/^version = "\(.*\)"/version = "\1-mutants"/' "$tree/Cargo.toml"
-  cargo test --manifest-path "$tree/Cargo.toml" --target-dir "$target" --profile fast --features simulation --test sim \
-    --no-run --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\/sim-[^"]*\)".*/\1/p'
+  cargo test --manifest-path "$tree/Cargo.toml" --target-dir "$target" --profile "${MUTANTS_PROFILE:-fast}" \
+    --features simulation --test sim --no-run --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*\/sim-[^"]*\)".*/\1/p'
 }
 
 # Runs the test program with these arguments. If it fails, prints the first line of the reason.
@@ -61,7 +61,7 @@ mutants() {
 
 sim=(cargo test --locked --profile fast --features simulation --test sim --)
 case ${1:-} in
-  '') "${sim[@]}" ;;
+  '' | --tests) "${sim[@]}" "${@:2}" ;;
   --short) SIM_COUNT=${2:-50} cargo test --locked --features simulation --test sim \
     --config profile.dev.package.katomic.opt-level=1 --config profile.dev.package.katomic.codegen-units=16 ;;
   --seed) SIM_SEED=${2:?which seed} "${sim[@]}" seeds::one_seed --ignored --nocapture ;;

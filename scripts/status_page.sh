@@ -19,8 +19,8 @@ while [ $# -gt 0 ]; do
 done
 need chromium "apt-get install chromium"
 python=$(python_venv)
-KATOMIC_BIN=$(katomic_bin) LINK_PORT=$(free_port 3)
-export KATOMIC_BIN LINK_PORT PYTHONPATH=$ROOT/scripts/lib
+KATOMIC_BIN=$(katomic_bin)
+export KATOMIC_BIN PYTHONPATH=$ROOT/scripts/lib
 own_cluster page "the nodes' data and output, the screenshots"
 bootstrap=$("$cluster" --dir "$dir" up --no-namespaces --no-disks --no-clock)
 admins=$(for n in 1 2 3; do (. "$dir/node-$n/ports" && echo "$HOST:$ADMIN"); done)

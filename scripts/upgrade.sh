@@ -2,11 +2,12 @@
 # Upgrades three nodes one by one under load: a plain producer, a transactional one, and a group member that copies
 # their records in transactions.
 #
-#   scripts/upgrade.sh [--from OLD] [--to NEW] [--keep]
+#   scripts/upgrade.sh [--from OLD] [--to NEW] [--build] [--keep]
 #
 #   --from   the build that runs first: a program, or a commit that is built (default: each release in
 #            scripts/releases.txt, one after the other)
 #   --to     the program that takes over (default: KATOMIC_BIN, or an optimised build of this tree)
+#   --build  only prints the path of the program that --from names, after building it
 #
 # With two programs nothing is built. The feature level must stay as it is while a node is old, down, or holds it with
 # katomic.feature.level.max, whichever build leads. Until then a rollback must work; afterwards the old build must
@@ -19,11 +20,12 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
-from='' to=${KATOMIC_BIN:-} keep='' dir=''
+from='' to=${KATOMIC_BIN:-} keep='' dir='' building=''
 while [ $# -gt 0 ]; do
   case $1 in
     --from) from=${2:?}; shift ;;
     --to) to=${2:?}; shift ;;
+    --build) building=yes ;;
     --keep) keep=yes ;;
     *) sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2 ;;
   esac
@@ -35,7 +37,7 @@ if [ -z "$from" ]; then
   mapfile -t releases <"$ROOT/scripts/releases.txt"
   for release in "${releases[@]}"; do
     echo "upgrade: from $release"
-    "$0" --from "$release" --to "$to" ${keep:+--keep}
+    "$0" --from "$release" --to "$to" ${keep:+--keep} ${building:+--build}
   done
   exit
 fi
@@ -52,10 +54,7 @@ if [ ! -x "$from" ]; then
   from=$built/katomic
 fi
 from=$(KATOMIC_BIN=$from katomic_bin)
-# The first release has no security.
-if "$from" acl --help >/dev/null 2>&1; then
-  KATOMIC_OLD_BIN=$(realpath "$from") KATOMIC_BIN=$to "$COMPAT/security/access/run.sh" upgrade
-fi
+[ -z "$building" ] || { echo "$from"; exit; }
 own_cluster upgrade "the nodes' data and output"
 "$cluster" --dir "$dir" up --binary "$from" --no-namespaces --no-disks --no-clock >/dev/null
 "$python" -B "$COMPAT/python/failover/rolling_upgrade.py" "$cluster" "$dir" "$from" "$to"

@@ -5,11 +5,11 @@ import json
 import struct
 
 import fastavro
-from case import Case, Failure
 from confluent_kafka import Producer
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import MessageField, SerializationContext
+from harness import Case, Failure
 from records import KEYS, PARTITIONS, TopicWriter
 
 TOPIC, SUBJECT = "jobs", "jobs-value"

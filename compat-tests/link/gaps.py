@@ -1,13 +1,13 @@
 """Every client reads a mirror with gaps: from memory and from files, from the start and from inside a gap."""
 
-import argparse
-
-from case import Case, Failure
+from brokers import create_topics
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.cimpl import NewTopic
+from harness import Case, Failure
+from harness.kafka import Kafka
 from reading import GROUP, TOPIC, Written, await_readers, read, send
 from records import client_config
-from sides import Katomic, create_topics, start_kafka
+from sides import Katomic
 
 # Far above any term of the new cluster.
 LEADER_EPOCH = 57
@@ -34,21 +34,20 @@ def commit(bootstrap: str, offset: int) -> None:
     consumer.close()
 
 
-def run(case: Case, arguments: argparse.Namespace) -> str:
-    kafka = start_kafka(case, 1)
+def run(case: Case) -> str:
+    kafka = Kafka(case, 1).start()
     create_topics(case, kafka.bootstrap, [NewTopic(TOPIC, 1, 1)])
     written = fill(kafka.bootstrap)
     firsts = [0, written.aborted[7]]
     commit(kafka.bootstrap, firsts[1])
-    katomic = Katomic(case, arguments.binary, kafka.bootstrap)
+    katomic = Katomic(case, kafka.bootstrap)
     katomic.link("create", "--topics", TOPIC, "--groups", GROUP)
     katomic.await_round()
     for reading in read(case, katomic, "memory", firsts, written):
         reading.process.kill()
-    for process in (node.process for node in katomic.nodes if node.process):
-        process.terminate()
-        process.wait()
-    katomic.start(*katomic.nodes)
+    for node in katomic.nodes:
+        node.stop()
+    katomic.start()
     readings = read(case, katomic, "files", firsts, written)
     katomic.link("promote")
     send(Producer(client_config(katomic.bootstrap)), 2, written.committed)

@@ -1,18 +1,19 @@
 """Two applications move from three Kafka nodes by the steps of docs/migration.md. Both clusters lose leaders first."""
 
-import argparse
 import shutil
 import subprocess
 import time
 
 import avro_jobs
-from brokers import ScriptedCluster
-from case import Case, Failure
+from application import java
+from brokers import create_topics
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 from confluent_kafka.cimpl import NewTopic
 from confluent_kafka.schema_registry import SchemaRegistryClient
+from harness import COMPAT, Case, Failure, say, tools
+from harness.kafka import Kafka
 from records import KEYS, PARTITIONS, Feed, Reader, client_config, compare, read_all
-from sides import Katomic, create_topics, start_kafka
+from sides import Katomic
 
 SHARDS = ["shard-0", "shard-1", "shard-2"]
 RATE = 200
@@ -29,14 +30,12 @@ class Worker:
         self.case, self.bootstrap = case, bootstrap
         self.start()
         case.checks.append(self.supervise)
-        case.cleanup.callback(lambda: self.process.kill())
 
     def start(self) -> None:
         settings = f"mode=transactions client=worker group=worker id=w pace=50 source={avro_jobs.TOPIC}".split()
-        program = self.case.options.cache.parent / "rust-outbox/release/outbox-worker"
+        program = tools.rust(COMPAT / "outbox/rust") / "outbox-worker"
         command = [str(program), f"bootstrap={self.bootstrap}", f"shards={','.join(SHARDS)}", *settings]
-        with (self.case.home / "worker.log").open("ab") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, bufsize=0)
+        self.process = self.case.spawn("worker", command, stdin=subprocess.PIPE).child
         self.case.wait("the worker to be ready", self.is_ready)
         self.tell(b"go\n")
 
@@ -64,7 +63,7 @@ class Service:
         self.case, self.first = case, first
         settings = [f"bootstrap.servers={bootstrap}", "state.dir=state", "session.timeout.ms=6000"]
         settings += ["heartbeat.interval.ms=500", "transaction.timeout.ms=60000"]
-        self.streams = case.spawn(f"streams-from-{first}", [*case.java("streams"), "App", *settings])
+        self.streams = case.spawn(f"streams-from-{first}", [*java(case, "streams"), "App", *settings])
         case.checks.append(self.streams.check_running)
         self.worker = Worker(case, bootstrap)
         self.reader, self.writer = Reader(case, bootstrap, ["out"]), avro_jobs.JobWriter(case, bootstrap)
@@ -114,18 +113,19 @@ def read_shards(case: Case, bootstrap: str) -> list[bytes]:
     return values
 
 
-def kill_leaders(case: Case, kafka: ScriptedCluster, katomic: Katomic, service: Service) -> None:
+def kill_leaders(case: Case, kafka: Kafka, katomic: Katomic, service: Service) -> None:
     for number in range(1, KILLS + 1):
         leader = katomic.leader()
-        katomic.kill(leader)
+        leader.kill()
         kafka.stop_leader()
         katomic.leader()
-        katomic.start(leader)
+        katomic.start()
+        kafka.await_successor()
         kafka.start()
         service.reader.reconnect()
         service.await_progress()
         katomic.await_round()
-        case.say(f"kill {number} of {KILLS}: Katomic's node {leader.id} and Kafka's node {kafka.stopped} are back")
+        say(f"kill {number} of {KILLS}: Katomic's node {leader.id} and Kafka's node {kafka.stopped} are back")
 
 
 def check_output(case: Case, katomic: Katomic, service: Service) -> int:
@@ -143,15 +143,15 @@ def check_output(case: Case, katomic: Katomic, service: Service) -> int:
     return count
 
 
-def run(case: Case, arguments: argparse.Namespace) -> str:
-    kafka = start_kafka(case, 3)
+def run(case: Case) -> str:
+    kafka = Kafka(case, 3).start()
     topics = [NewTopic(name, PARTITIONS, 3) for name in ["in", "out", avro_jobs.TOPIC, *SHARDS]]
     create_topics(case, kafka.bootstrap, [*topics, NewTopic("_schemas", 1, 3, config={"cleanup.policy": "compact"})])
     service = Service(case, kafka.bootstrap, 0)
     avro_jobs.store_schemas(service.writer.producer)
     service.await_progress()
-    case.say("the applications run on Kafka")
-    katomic = Katomic(case, arguments.binary, kafka.bootstrap)
+    say("the applications run on Kafka")
+    katomic = Katomic(case, kafka.bootstrap)
     katomic.link("create", "--topics", "in|out|jobs|shard-.*|app-.*", "--groups", "app|worker")
     katomic.await_round()
     kill_leaders(case, kafka, katomic, service)
@@ -161,15 +161,15 @@ def run(case: Case, arguments: argparse.Namespace) -> str:
     katomic.await_round()
     case.wait("the groups to be empty", lambda: "has members" not in str(katomic.status()["blockers"]))
     took = katomic.promote()
-    case.say(f"promoted in {took:.1f} s, {time.monotonic() - stopped:.1f} s after the clients stopped")
-    case.say(katomic.verify())
+    say(f"promoted in {took:.1f} s, {time.monotonic() - stopped:.1f} s after the clients stopped")
+    say(katomic.verify())
     kafka.script("kill")
 
     service = Service(case, katomic.bootstrap, moved)
     service.await_progress()
     service.streams.forbid("the local store did not fit the mirror", FULL_RESTORE, "TaskCorruptedException")
     first = service.stop()
-    case.say("the applications have gone on; now Streams rebuilds its store from the moved changelog")
+    say("the applications have gone on; now Streams rebuilds its store from the moved changelog")
     shutil.rmtree(case.home / "state")
     service = Service(case, katomic.bootstrap, first)
     service.await_progress()

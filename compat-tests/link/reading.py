@@ -7,14 +7,14 @@ it has reached the end.
 import dataclasses
 import re
 from collections.abc import Iterator
-from pathlib import Path
+from functools import partial
 
-from case import COMPAT, JVM, Case, Failure, Process
 from confluent_kafka import Message, Producer
+from harness import COMPAT, Case, Failure, Process, say, tools
 from sides import Katomic
 
 TOPIC, GROUP = "read", "linked"
-HERE = Path(__file__).resolve().parent
+READERS = COMPAT / "link/readers"
 
 
 @dataclasses.dataclass
@@ -25,19 +25,24 @@ class Written:
     is_mirror: bool = True
 
 
-def commands(cache: Path, bootstrap: str, offset: int) -> Iterator[tuple[str, list[object]]]:
-    built, place = cache / "link-readers", [bootstrap, TOPIC, offset]
+def java_client(version: str, name: str) -> list[object]:
+    path = tools.class_path(COMPAT / "java/kafka-clients", READERS / f"{name}.java", profile=version)
+    return [*tools.JVM, "-cp", path, name]
+
+
+def commands(bootstrap: str, offset: int) -> Iterator[tuple[str, list[object]]]:
+    """Each reader is built with the versions of its client's own suite."""
+    place = [bootstrap, TOPIC, offset]
     for version in "4.4", "3.7", "2.8":
         # These take an offset other than 0 from the linked group.
-        path = f"{built}:{(built / f'java-{version}').read_text()}"
-        yield f"java-{version}", [*JVM, "-cp", path, "Reader", *place[:2], GROUP if offset else "without-offsets"]
+        yield f"java-{version}", [*java_client(version, "Reader"), *place[:2], GROUP if offset else "without-offsets"]
     for client in "franz-go", "sarama", "sarama-1.43", "kafka-go":
-        yield client, [built / client, *place]
+        yield client, [tools.go(COMPAT / "go" / client, f"../{client.removesuffix('-1.43')}/reader/main.go"), *place]
     for client in "confluent-kafka", "kafka-python", "aiokafka":
-        yield client, [cache / "venv/bin/python", "-B", "-u", HERE / "readers/reader.py", client, *place]
-    yield "kafkajs", ["env", f"NODE_PATH={cache}/kafkajs/node_modules", "node", HERE / "readers/reader.js", *place]
-    yield "rust-rdkafka", [cache / "rust-outbox/release/examples/reader", *place]
-    yield "kcat", ["kcat", "-Cqu", "-b", bootstrap, "-t", TOPIC, "-p", 0, "-o", offset, "-f", "%o\\n"]
+        yield client, [tools.python(), "-u", READERS / "reader.py", client, *place]
+    yield "kafkajs", [*tools.kafkajs(), READERS / "reader.js", *place]
+    yield "rust-rdkafka", [tools.rust(COMPAT / "rust/rdkafka", "--example=reader") / "examples/reader", *place]
+    yield "kcat", [*tools.kcat(), "-Cqu", "-b", bootstrap, "-t", TOPIC, "-p", 0, "-o", offset, "-f", "%o\\n"]
     console = ["--bootstrap-server", bootstrap, "--topic", TOPIC, "--partition", 0, "--offset", offset]
     console += ["--formatter-property", "print.offset=true", "--formatter-property", "print.value=false"]
     yield "kafka-cli", [COMPAT / "kafka/tool", "console-consumer", "--isolation-level", "read_committed", *console]
@@ -77,14 +82,14 @@ class Reading:
 
 def await_readers(case: Case, readings: list[Reading], written: Written) -> None:
     for reading in readings:
-        case.wait(f"{reading.process.log.stem} to reach the end", lambda it=reading: it.is_complete(written))
+        case.wait(f"{reading.process.log.stem} to reach the end", partial(reading.is_complete, written))
 
 
 def read(case: Case, katomic: Katomic, phase: str, firsts: list[int], written: Written) -> list[Reading]:
     readings = []
     for first in firsts:
-        for client, command in commands(case.options.cache.parent, katomic.bootstrap, first):
+        for client, command in commands(katomic.bootstrap, first):
             readings.append(Reading(client, first, case.spawn(f"{client}-{phase}-from-{first}", command)))
         await_readers(case, readings, written)
-    case.say(f"{len(readings)} readers have reached the end: {phase}")
+    say(f"{len(readings)} readers have reached the end: {phase}")
     return readings

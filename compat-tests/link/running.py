@@ -4,17 +4,18 @@ Each client is one process with the arguments BOOTSTRAP TOPIC LIMIT. Each of its
 file LIMIT has bytes. It prints `EVENT ROLE TEXT`, where the event is `acknowledged`, `read`, `failed` or `replaced`.
 """
 
-import argparse
 import collections
-import subprocess
-import sys
 from pathlib import Path
 
-from case import COMPAT, JVM, Case, Failure, addresses
+import harness
+from brokers import create_topics
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.cimpl import NewTopic
+from harness import COMPAT, Case, Failure, say, tools
+from harness.kafka import Kafka
+from reading import READERS, java_client
 from records import client_config
-from sides import Katomic, create_topics, start_kafka
+from sides import Katomic
 
 PARTITIONS = range(3)
 PRODUCERS = "idempotent", "transactional"
@@ -45,11 +46,10 @@ class Clients:
         # The records that are written after the promotion.
         self.new: set[str] = set()
         self.limit.touch()
-        cache, built = case.options.cache.parent, case.options.cache.parent / "link-readers"
         commands: dict[str, list[object]] = {
-            "java": [*JVM, "-cp", f"{built}:{(built / 'java-4.4').read_text()}", "Running"],
-            "librdkafka": [cache / "venv/bin/python", "-B", Path(__file__).parent / "readers/running_clients.py"],
-            "franz-go": [built / "franz-go-running"],
+            "java": java_client("4.4", "Running"),
+            "librdkafka": [tools.python(), READERS / "running_clients.py"],
+            "franz-go": [tools.go(COMPAT / "go/franz-go", "./running")],
         }
         self.processes = {it: case.spawn(it, [*words, bootstrap, it, self.limit]) for it, words in commands.items()}
         case.checks.extend(process.check_running for process in self.processes.values())
@@ -122,29 +122,26 @@ def restore_topics(katomic: Katomic, store: Path) -> None:
     for words in ["rpk", "topic", "trim-prefix"], ["topic", "delete"], ["topic", "restore", "--from", str(store)]:
         trim = ["--offset", "5", "--no-confirm", "--brokers"] if words[0] == "rpk" else ["--bootstrap"]
         for topic in CONSUMERS:
-            command = [katomic.binary, *words, topic, *trim, katomic.bootstrap]
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise Failure(f"{' '.join(words)} failed: {done.stdout}{done.stderr}")
+            harness.run(katomic.case.binary, *words, topic, *trim, katomic.bootstrap)
 
 
 def judge(case: Case, step: str, noticed: collections.Counter[str], allowed: set[str]) -> None:
-    case.say(f"{step}: {dict(noticed)}")
+    say(f"{step}: {dict(noticed)}")
     if unexpected := sorted(set(noticed) - allowed):
         raise Failure(f"{step}: {', '.join(unexpected)}")
 
 
-def run(case: Case, arguments: argparse.Namespace) -> str:
-    kafka, store = start_kafka(case, 3), case.home / "store"
+def run(case: Case) -> str:
+    kafka, store = Kafka(case, 3).start(), case.home / "store"
     create_topics(case, kafka.bootstrap, [NewTopic(topic, len(PARTITIONS), 3) for topic in CONSUMERS])
     store.mkdir()
     settings = [f"katomic.store.url={store}", "katomic.backup.retention.ms=1d", "auto.create.topics.enable=false"]
-    katomic, clients = Katomic(case, arguments.binary, kafka.bootstrap, settings), Clients(case, kafka.bootstrap)
+    katomic, clients = Katomic(case, kafka.bootstrap, settings), Clients(case, kafka.bootstrap)
     katomic.link("create", "--topics", "|".join(CONSUMERS), "--groups", ".*", "--no-schemas")
     for node in "1", "2", "3":
         clients.write()
         clients.settle(kafka.bootstrap)
-        case.say(f"restarting Kafka's node {node}")
+        say(f"restarting Kafka's node {node}")
         kafka.script("stop", node)
         kafka.start()
     clients.write()
@@ -152,15 +149,14 @@ def run(case: Case, arguments: argparse.Namespace) -> str:
     katomic.await_round()
     before = clients.tally()
 
-    case.say("killing Kafka, promoting, and moving the addresses")
+    say("killing Kafka, promoting, and moving the addresses")
     kafka.script("kill")
     clients.write()
     katomic.link("promote", "--force")
     clients.others = write_as_newcomers(katomic.bootstrap)
     numbers = range(clients.count - RECORDS_PER_STEP, clients.count)
     clients.new = {*clients.others, *(f"{role}-{number}" for role in PRODUCERS for number in numbers)}
-    route = ["--listen", kafka.bootstrap, "--upstream", katomic.bootstrap, "--control", addresses(case.ports())]
-    case.checks.append(case.spawn("relay", [sys.executable, "-B", COMPAT / "relay.py", *route]).check_running)
+    case.relay(kafka.bootstrap, katomic.bootstrap)
     clients.settle(katomic.bootstrap)
     moved = clients.tally()
     judge(case, "the move", moved - before, AFTER_MOVE)

@@ -1,14 +1,15 @@
 """A link with 1,000 partitions and 1,000 groups."""
 
-import argparse
 import time
 
-from case import Case, Failure
+from brokers import create_topics
 from confluent_kafka import ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
+from harness import Case, Failure, say
+from harness.kafka import Kafka
 from records import client_config
-from sides import Katomic, create_topics, start_kafka
+from sides import Katomic
 
 TOPICS, PARTITIONS, GROUPS, RECORDS = 20, 50, 1000, 20
 
@@ -41,23 +42,23 @@ def check_offsets(bootstrap: str, generation: int) -> None:
             raise Failure(f"the group g{group} has the offsets {ours} instead of {expected}")
 
 
-def run(case: Case, arguments: argparse.Namespace) -> str:
-    kafka = start_kafka(case, 1)
+def run(case: Case) -> str:
+    kafka = Kafka(case, 1).start()
     create_topics(case, kafka.bootstrap, [NewTopic(f"t{number}", PARTITIONS, 1) for number in range(TOPICS)])
     write(case, kafka.bootstrap, 0)
-    katomic = Katomic(case, arguments.binary, kafka.bootstrap)
+    katomic = Katomic(case, kafka.bootstrap)
     began = time.monotonic()
     katomic.link("create", "--topics", "t.*", "--groups", "g.*")
     katomic.await_round()
     copied = time.monotonic() - began
-    case.say(f"the first round has ended after {copied:.1f} s")
+    say(f"the first round has ended after {copied:.1f} s")
     leader = katomic.leader()
-    katomic.kill(leader)
+    leader.kill()
     write(case, kafka.bootstrap, 1)
-    katomic.start(leader)
+    katomic.start()
     took = katomic.promote()
     verified = katomic.verify()
-    case.say(verified)
+    say(verified)
     if f"{2 * TOPICS * PARTITIONS * RECORDS} records in {TOPICS * PARTITIONS} partitions" not in verified.replace(
         ",", ""
     ):

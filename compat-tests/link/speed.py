@@ -3,18 +3,19 @@
 Both plain clients are librdkafka with batches of 1 MB. Each run on Katomic has a new cluster.
 """
 
-import argparse
 import os
 import statistics
 import threading
 import time
 from collections.abc import Callable
 
-from case import Case, Failure
+from brokers import create_topics
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.cimpl import NewTopic
+from harness import Case, Failure, say
+from harness.kafka import Kafka
 from records import client_config
-from sides import Katomic, create_topics, start_kafka
+from sides import Katomic
 
 TOPIC, PARTITIONS, RECORD_BYTES = "large", 8, 16 << 10
 RATIO_MIN, EXTRA_MIB_MAX = 0.7, 256
@@ -39,7 +40,7 @@ def produce(case: Case, bootstrap: str, count: int) -> None:
             continue
         sent += 1
         if sent % REPORT_EVERY == 0:
-            case.say(f"produced {sent} of {count} records")
+            say(f"produced {sent} of {count} records")
     producer.flush()
     if errors:
         raise Failure(f"{len(errors)} records were not written: {errors[0]}")
@@ -50,7 +51,7 @@ def consume(case: Case, bootstrap: str, count: int) -> None:
     consumer = Consumer({**client_config(bootstrap), **settings})
     consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
     while count > 0:
-        records = consumer.consume(min(count, 500), case.options.patience)
+        records = consumer.consume(min(count, 500), case.patience)
         if not records or any(record.error() for record in records):
             raise Failure(f"the plain consumer misses {count} records")
         count -= len(records)
@@ -67,9 +68,9 @@ def copy(case: Case, katomic: Katomic, count: int) -> None:
         ends = consumer.offsets_for_times([TopicPartition(TOPIC, at, -1) for at in range(PARTITIONS)], 30)
         before, copied = copied, sum(end.offset for end in ends)
         if copied // REPORT_EVERY > before // REPORT_EVERY:
-            case.say(f"copied {copied} of {count} records")
+            say(f"copied {copied} of {count} records")
         moved = time.monotonic() if copied > before else moved
-        if time.monotonic() > moved + case.options.patience:
+        if time.monotonic() > moved + case.patience:
             raise Failure(f"the link stands still: {katomic.status()}")
     consumer.close()
 
@@ -81,9 +82,9 @@ def timed(work: Callable[[], None]) -> float:
     return time.monotonic() - began
 
 
-def on_new_cluster(case: Case, binary: str, source: str, count: int, is_link: bool) -> tuple[float, float]:
+def on_new_cluster(case: Case, source: str, count: int, is_link: bool) -> tuple[float, float]:
     """Returns the seconds, and the peak MiB of the largest node."""
-    katomic, done, readings = Katomic(case, binary, source), threading.Event(), [0.0]
+    katomic, done, readings = Katomic(case, source), threading.Event(), [0.0]
 
     def watch() -> None:
         while not done.wait(0.1):
@@ -102,26 +103,24 @@ def on_new_cluster(case: Case, binary: str, source: str, count: int, is_link: bo
     return took, max(readings)
 
 
-def run(case: Case, arguments: argparse.Namespace) -> str:
+def run(case: Case, gib: float, rounds: int) -> str:
     """Fails for too much memory. The ratio is only reported, because no test may depend on the machine's speed."""
-    count, mib = max(1, int(arguments.gib * 2**30 / RECORD_BYTES)), arguments.gib * 1024
-    source = start_kafka(case, 1).bootstrap
+    count, mib = max(1, int(gib * 2**30 / RECORD_BYTES)), gib * 1024
+    source = Kafka(case, 1).start().bootstrap
     create_topics(case, source, [NewTopic(TOPIC, PARTITIONS, 1)])
     produce(case, source, count)
     # This warms the source up.
     consume(case, source, count)
     ratios, extras = [], []
-    for number in range(arguments.rounds):
+    for number in range(rounds):
         consumed = timed(lambda: consume(case, source, count))
         order = [False, True] if number % 2 == 0 else [True, False]
-        runs = {is_link: on_new_cluster(case, arguments.binary, source, count, is_link) for is_link in order}
+        runs = {is_link: on_new_cluster(case, source, count, is_link) for is_link in order}
         (produced, plain_mib), (copied, link_mib) = runs[False], runs[True]
         ratios.append(max(consumed, produced) / copied)
         extras.append(link_mib - plain_mib)
         rates = f"consumer {mib / consumed:.0f}, producer {mib / produced:.0f}, link {mib / copied:.0f} MiB/s"
-        case.say(
-            f"round {number + 1}: {rates}; peak {plain_mib:.0f} MiB with the producer, {link_mib:.0f} with the link"
-        )
+        say(f"round {number + 1}: {rates}; peak {plain_mib:.0f} MiB with the producer, {link_mib:.0f} with the link")
     if max(extras) >= EXTRA_MIB_MAX:
         raise Failure(f"the link takes {max(extras):.0f} MiB more than a producer")
     ratio = f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f}; target {RATIO_MIN})"

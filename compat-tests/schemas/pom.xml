@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Lists the jars of the judges. run.sh copies them into one folder. Nothing is compiled here. -->
+<!-- Lists the jars of the judges. The test copies them into one folder. Nothing is compiled here. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>compat</groupId>

@@ -1,4 +1,4 @@
-"""Does the jobs of drive.py with the serializers of confluent-kafka."""
+"""Does the jobs of test_serializers.py with the serializers of confluent-kafka."""
 
 import base64
 import json

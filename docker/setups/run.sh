@@ -9,15 +9,9 @@ set -euo pipefail
 . "$(dirname "$0")/../../compat-tests/lib.sh"
 [[ ${1:-} != -* ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
 here=$ROOT/docker/setups
-venv=$COMPAT_CACHE/setups-venv
 
 need openssl "apt-get install openssl"
-need python3 "apt-get install python3 python3-venv"
-if ! cmp -s "$here/requirements.txt" "$venv/installed.txt"; then
-  python3 -m venv --clear "$venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
-  "$venv/bin/pip" install -q --disable-pip-version-check -r "$here/requirements.txt" || die "pip install failed"
-  cp "$here/requirements.txt" "$venv/installed.txt"
-fi
+python=$(python_venv "$here")
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-setups.XXXXXX")
 tag=
@@ -34,12 +28,12 @@ if docker info >/dev/null 2>&1; then
   tag=katomic-setups-$$
   tar -C "$dir" -c image | docker import - "$tag-files" >/dev/null
   docker build -q -f "$ROOT/docker/Dockerfile" --target redpanda --build-arg FILES="$tag-files" -t "$tag" "$ROOT" >/dev/null
-  "$venv/bin/python" -B "$here/main.py" --dir "$dir" --image "$tag" "$@"
+  "$python" -B "$here/main.py" --dir "$dir" --image "$tag" "$@"
 else
   [ "$(id -u)" = 0 ] || die "no Docker engine answers, and running the set-ups as processes needs root"
   need ip "apt-get install iproute2"
   need curl "apt-get install curl"
   need nsenter "apt-get install util-linux"
   "$ROOT/docker/redpanda/install.sh" "$dir/image"
-  "$venv/bin/python" -B "$here/main.py" --dir "$dir" "$@"
+  "$python" -B "$here/main.py" --dir "$dir" "$@"
 fi

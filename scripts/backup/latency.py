@@ -3,14 +3,14 @@
 The driver and the paired rounds are those of scripts/bench.sh.
 """
 
-import contextlib
 import functools
 import statistics
 import time
-from pathlib import Path
 
 from clients import Java, Run
-from processes import Cluster, Failure, Store, cluster, say, verdict
+from commands import verdict
+from harness import Case, Cluster, Failure, say
+from harness.store import Store
 from rounds import Results, Side
 from servers import Server
 
@@ -35,37 +35,33 @@ def turn(java: Java, nodes: Cluster, store: Server, warmup: float, seconds: floa
     return run
 
 
-def run(store: Store, out: Path, rounds: int, seconds: float, baseline: str) -> str:
-    with contextlib.ExitStack() as stack:
-        clusters = {
-            "on": stack.enter_context(cluster(out / "on", 3, BOTH + STORING + store.settings("latency"))),
-            "off": stack.enter_context(cluster(out / "off", 3, BOTH)),
-        }
-        if baseline:
-            settings = BOTH + STORING + store.settings("baseline")
-            clusters["baseline"] = stack.enter_context(cluster(out / "baseline", 3, settings, baseline))
-        java, seaweed, results = Java(out / "driver.log"), Server("", [store.pid]), Results(out)
-        stack.callback(java.close)
-        sides = {
-            name: Side(server_of(nodes), functools.partial(turn, java, nodes, seaweed))
-            for name, nodes in clusters.items()
-        }
-        say("warming up the driver")
-        for side in sides.values():
-            side.run(0, 1.5 * seconds)
-        results.stage = "latency"
-        results.measure("commits", sides, rounds, WARMUP, seconds)
-        row = results.get("commits")
-        if row.problems:
-            raise Failure(row.problems[0])
-        leader = clusters["on"].leader()
-        evicted, age = leader.metric("katomic_archive_evicted_bytes_total"), leader.metric("katomic_backup_age_seconds")
-        uploaded = leader.metric('katomic_store_bytes_total{operation="put"}')
-        say(f"the leader has uploaded {uploaded / 1e6:.1f} MB and evicted {evicted / 1e6:.1f} MB")
-        if not evicted:
-            raise Failure("the turns were too short or too slow to fill a segment, so tiered storage was not in use")
-        if not leader.metric("katomic_backup_enabled") or age > 10:
-            raise Failure(f"the backup is off, or is {age:.0f} s behind")
+def check(case: Case, store: Store, rounds: int, seconds: float, baseline: str) -> str:
+    clusters = {"on": Cluster(case, 3, BOTH + STORING + store.settings("latency"), "on").start()}
+    clusters["off"] = Cluster(case, 3, BOTH, "off").start()
+    if baseline:
+        case.binary = baseline
+        clusters["baseline"] = Cluster(case, 3, BOTH + STORING + store.settings("baseline"), "baseline").start()
+    java, seaweed, results = Java(case.home / "driver.log"), Server("", [store.pid]), Results(case.home)
+    case.callback(java.close)
+    sides = {
+        name: Side(server_of(nodes), functools.partial(turn, java, nodes, seaweed)) for name, nodes in clusters.items()
+    }
+    say("warming up the driver")
+    for side in sides.values():
+        side.run(0, 1.5 * seconds)
+    results.stage = "latency"
+    results.measure("commits", sides, rounds, WARMUP, seconds)
+    row = results.get("commits")
+    if row.problems:
+        raise Failure(row.problems[0])
+    leader = clusters["on"].leader()
+    evicted, age = leader.metric("katomic_archive_evicted_bytes_total"), leader.metric("katomic_backup_age_seconds")
+    uploaded = leader.metric('katomic_store_bytes_total{operation="put"}')
+    say(f"the leader has uploaded {uploaded / 1e6:.1f} MB and evicted {evicted / 1e6:.1f} MB")
+    if not evicted:
+        raise Failure("the turns were too short or too slow to fill a segment, so tiered storage was not in use")
+    if not leader.metric("katomic_backup_enabled") or age > 10:
+        raise Failure(f"the backup is off, or is {age:.0f} s behind")
 
     figures = []
     for metric in (*TARGETS, "tps", "cpu_us"):

@@ -3,6 +3,9 @@
 import unittest
 
 from history import PARTS, Content, History
+from pytest import mark
+
+pytestmark = [mark.stage("checkers"), mark.gate]
 
 HISTORY = History("""\
 a 1 unknown 1000 0

@@ -1,6 +1,5 @@
 """Serves a topic that is ten times its local retention, and lets a node join it, with and without tiered storage."""
 
-import json
 import os
 import shutil
 import statistics
@@ -8,8 +7,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from processes import GIB, MIB, Cluster, Failure, Node, Store, client, cluster, disk_bytes, katomic, say, until, verdict
+from commands import client, create_topic, verdict
+from harness import Case, Cluster, Failure, Node, attempt, run, say, until
+from harness.measuring import STOLEN_MAX, ticks
+from harness.processes import memory_mib
+from harness.store import Store
 
+MIB, GIB = 1 << 20, 1 << 30
 TOPIC = "history"
 # As in client/history.go.
 RECORD_BYTES = 16 << 10
@@ -17,7 +21,6 @@ STEPS = 10
 ROUNDS = 5
 # The consumer has one connection. The download is measured with as many, and with as many as the node reads ahead.
 STREAMS = (1, 4)
-STOLEN_MAX = 0.1
 # The default katomic.segment.tail.bytes: the newest records come from memory, even if they are evicted.
 TAIL_BYTES = 64 * MIB
 DOWNLOADED = 'katomic_store_bytes_total{operation="get"}'
@@ -47,8 +50,13 @@ def gib(count: float) -> str:
     return f"{count / GIB:.2f} GiB"
 
 
+def disk_bytes(path: Path) -> int:
+    """Files may vanish meanwhile, which du reports and which does no harm."""
+    return 1024 * int(attempt("du", "-sk", path).stdout.partition("\t")[0] or 0)
+
+
 def fill(nodes: Cluster, sizes: Sizes, *settings: str) -> None:
-    nodes.create_topic(TOPIC, 1, f"segment.bytes={sizes.segment}", *settings)
+    create_topic(nodes, TOPIC, 1, f"segment.bytes={sizes.segment}", *settings)
     began = time.monotonic()
     for step in range(STEPS):
         # Uploads may be slower than writes, and the three nodes share one disk.
@@ -95,13 +103,9 @@ def speed(*words: object) -> float:
     return int(count) / float(seconds) / 1e6
 
 
-def ticks() -> list[int]:
-    return [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
-
-
 def cold_against_download(leader: Node, store: Store, sizes: Sizes) -> str:
     """Each round reads another part of the evicted records, and downloads the objects of that part."""
-    cluster_id = json.loads(leader.get("/v1/cluster/status") or "")["cluster_id"]
+    cluster_id = leader.json("/v1/cluster/status")["cluster_id"]
     objects = ["--url", f"{store.endpoint}/{store.bucket}", "--prefix", f"tiered/{cluster_id}/data/"]
     evicted = min(int(leader.metric("katomic_archive_evicted_bytes_total")), sizes.total - TAIL_BYTES)
     share, dropped = evicted // RECORD_BYTES // ROUNDS, 0
@@ -140,14 +144,14 @@ def add(node: Node, leader: Node) -> None:
 
     def is_added() -> bool:
         try:
-            katomic("cluster", "add", node.rpc, "--admin-addr", leader.admin)
+            run(node.case.binary, "cluster", "add", node.rpc, "--admin-addr", leader.admin)
         except Failure as failure:
             if "still looks for a cluster" in str(failure):
                 return False
             raise
         return True
 
-    until(f"node {node.id} has found the cluster", is_added)
+    until(f"node {node.id} has found the cluster", is_added, 120, 0.02)
 
 
 def join(nodes: Cluster, sizes: Sizes) -> float:
@@ -157,7 +161,9 @@ def join(nodes: Cluster, sizes: Sizes) -> float:
     # Time for the checkpoint of the last writes, so that both clusters are at rest.
     time.sleep(6)
     began = said = time.monotonic()
-    node = nodes.start_another()
+    node = Node(nodes.case, leader.settings, len(nodes.nodes) + 1, nodes.name)
+    node.seeds = [it.rpc for it in nodes.nodes]
+    nodes.nodes.append(node.launch().ready("live"))
     with ThreadPoolExecutor(1) as pool:
         adding = pool.submit(add, node, leader)
         while not adding.done():
@@ -175,41 +181,47 @@ def join(nodes: Cluster, sizes: Sizes) -> float:
     return took
 
 
-def with_tiering(store: Store, out: Path, sizes: Sizes) -> tuple[str, float]:
+def with_tiering(case: Case, store: Store, sizes: Sizes) -> tuple[str, float]:
     settings = [*sizes.settings(), *store.settings("tiered"), f"katomic.store.cache.bytes={sizes.cache}"]
-    with cluster(out / "tiered", 3, settings) as nodes:
-        fill(nodes, sizes, "remote.storage.enable=true", f"local.retention.bytes={sizes.local}")
-        leader, least = nodes.leader(), sizes.total - sizes.local - 2 * sizes.segment
-        until("all sealed segments are archived", lambda: not leader.metric("katomic_archive_pending_bytes"), 300, 0.2)
-        until("the leader has evicted", lambda: leader.metric("katomic_archive_evicted_bytes_total") >= least, 300, 0.2)
-        memory = leader.peak_memory()
-        # This resets the peak: proc_pid_clear_refs(5).
-        Path(f"/proc/{leader.pid}/clear_refs").write_text("5")
-        os.sync()
-        figures = [read_everything(leader, sizes), cold_against_download(leader, store, sizes)]
-        reading = leader.peak_memory()
-        say(f"the node's peak memory: {memory / MIB:.0f} MiB while writing, {reading / MIB:.0f} MiB while reading")
-        if nodes.leader() is not leader:
-            raise Failure("the leader has changed, so the figures are not those of one node")
-        return " ".join([*figures, f"memory_mib={reading / MIB:.0f}"]), join(nodes, sizes)
+    nodes = Cluster(case, 3, settings, "tiered").start()
+    fill(nodes, sizes, "remote.storage.enable=true", f"local.retention.bytes={sizes.local}")
+    leader, least = nodes.leader(), sizes.total - sizes.local - 2 * sizes.segment
+    until("all sealed segments are archived", lambda: not leader.metric("katomic_archive_pending_bytes"), 300, 0.2)
+    until("the leader has evicted", lambda: leader.metric("katomic_archive_evicted_bytes_total") >= least, 300, 0.2)
+    memory = memory_mib(leader.pid, "VmHWM")
+    # This resets the peak: proc_pid_clear_refs(5).
+    Path(f"/proc/{leader.pid}/clear_refs").write_text("5")
+    os.sync()
+    figures = [read_everything(leader, sizes), cold_against_download(leader, store, sizes)]
+    reading = memory_mib(leader.pid, "VmHWM")
+    say(f"the node's peak memory: {memory:.0f} MiB while writing, {reading:.0f} MiB while reading")
+    if nodes.leader() is not leader:
+        raise Failure("the leader has changed, so the figures are not those of one node")
+    return " ".join([*figures, f"memory_mib={reading:.0f}"]), join(nodes, sizes)
 
 
-def run(store: Store, out: Path, size_gib: float, untiered_nodes: int | None) -> str:
-    sizes, free = Sizes(size_gib), shutil.disk_usage(out).free
+def check(case: Case, store: Store, size_gib: float, untiered_nodes: int) -> str:
+    sizes, free = Sizes(size_gib), shutil.disk_usage(case.home).free
     # The store has one copy, each node up to 0.3 of one while it is written, and the leader its cache.
     needed = max(sizes.space(2, 4), sizes.space((untiered_nodes or 1) + 1, (untiered_nodes or 1) + 1))
     if free < needed:
-        raise Failure(f"this needs {gib(needed)} in {out}, and {gib(free)} are free; set TMPDIR or lower --gib")
+        raise Failure(
+            f"this needs {gib(needed)} in {case.home}, and {gib(free)} are free; set TMPDIR or a smaller `gib`"
+        )
     count = untiered_nodes or (3 if free >= sizes.space(4, 4) else 1)
     say(f"{gib(free)} are free, and four untiered nodes need {gib(sizes.space(4, 4))}")
 
     # This goes first: the store keeps its objects until the end.
     say(f"without tiered storage, a node joins {count}")
-    with cluster(out / "untiered", count, sizes.settings()) as nodes:
-        fill(nodes, sizes)
-        untiered = join(nodes, sizes)
+    nodes = Cluster(case, count, sizes.settings(), "untiered")
+    # A sole node opens its peer port only with seeds.
+    nodes.nodes[0].seeds = [node.rpc for node in nodes.nodes]
+    nodes.start()
+    fill(nodes, sizes)
+    untiered = join(nodes, sizes)
+    nodes.erase()
     say(f"with tiered storage and {gib(sizes.local)} of local retention, on three nodes")
-    figures, tiered = with_tiering(store, out, sizes)
+    figures, tiered = with_tiering(case, store, sizes)
     ratio = tiered / untiered
     say(
         f"one join each: {tiered:.1f} s into 3 tiered nodes ÷ {untiered:.1f} s into {count} untiered:"

@@ -330,11 +330,10 @@ def recovery(stage: Stage) -> None:
     ):
         if binary:
             with servers.katomic(Setup(1, slot, never, binary), stage.results.out) as server:
-                server.kill()
-                shutil.rmtree(server.directory)
+                server.cluster.erase()
                 sides[label] = {"empty_ms": 1000 * server.start()}
                 sides[label]["mb"] = store(stage, server, stage.form.replayed_mb, "1KiB")
-                server.kill()
+                server.cluster.kill()
                 sides[label]["replay_s"] = server.start()
     stage.note("recovery", sides)
 

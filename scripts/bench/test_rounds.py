@@ -6,7 +6,10 @@ from pathlib import Path
 from unittest import mock
 
 from clients import EMPTY, Run
+from pytest import mark
 from rounds import Results, Side
+
+pytestmark = [mark.stage("checkers"), mark.gate]
 
 
 def measure(run, is_quick=False):

@@ -2,7 +2,10 @@
 
 import unittest
 
+from pytest import mark
 from warmup import is_warm
+
+pytestmark = [mark.stage("checkers"), mark.gate]
 
 
 class WarmUpTest(unittest.TestCase):

@@ -1,4 +1,4 @@
-// The clients of scripts/http_bench.sh. Each prints: requests, seconds, median latency in ms (0 for librdkafka).
+// The clients of the HTTP benchmark. Each prints: requests, seconds, median latency in ms (0 for librdkafka).
 //
 //   client http PORT SECONDS CONNECTIONS BYTES   repeats the NUL-terminated requests of standard input, or with 0 seconds
 //                                                sends each once; a response must be a success of at least BYTES

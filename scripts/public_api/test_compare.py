@@ -6,6 +6,9 @@ import unittest
 from pathlib import Path
 
 from compare import compare
+from pytest import mark
+
+pytestmark = [mark.stage("checkers"), mark.gate]
 
 RELEASED = """
 pub mod state { pub mod command { pub enum Command { Produce { acks: i8 }, /*command*/ } } }

@@ -1,46 +1,54 @@
 """Tests how stages are selected, reported and resumed."""
 
-import subprocess
-import tempfile
-import unittest
-from pathlib import Path
+import os
+import re
 
-HERE = Path(__file__).resolve().parent
+from harness import ROOT, attempt
+from pytest import fixture, mark
+
+pytestmark = [mark.stage("runner"), mark.gate]
+STAGES = """
+from harness import shell
+from harness.plugin import stage
+from pytest import mark
+
+@mark.parametrize("line", [
+    stage("a", "echo {n} >>$HERE/ran", marks=[mark.gate, mark.budget(0)], n=(9, 1)),
+    stage("b", "test -e $HERE/repaired; true", marks=[mark.extended]),
+    stage("c", "true", marks=[mark.extended, mark.alone]),
+    stage("d", "false", marks=[mark.full, mark.needs("absent-one", "absent-two")]),
+])
+def test(line, size):
+    shell(line.format(**vars(size)))
+"""
 
 
-class RunnerTest(unittest.TestCase):
-    def setUp(self):
-        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+@fixture
+def runner(tmp_path):
+    (tmp_path / "scripts/own").mkdir(parents=True)
+    (tmp_path / "scripts/own/test_stages.py").write_text(STAGES)
+    variables = os.environ | {"HERE": str(tmp_path), "CARGO_TARGET_DIR": str(tmp_path)}
+    return lambda flags: attempt(ROOT / "scripts/test.sh", "--root", tmp_path, *flags.split(), env=variables)
 
-    def run_stages(self, stages):
-        script = f'set -euo pipefail; . "$0"; tier gate; {stages}; run_stages passed "${{stages[@]}}"'
-        words = ["bash", "-c", script, HERE / "runner.sh"]
-        return subprocess.run(words, cwd=self.folder, capture_output=True, text=True, check=False)
 
-    def test_a_failure_inside_a_function_ends_the_run_and_is_in_the_table(self):
-        run = self.run_stages("f() { false; true; }; stage a - true; stage b - f; stage c - touch c")
-        self.assertEqual(run.returncode, 1)
-        self.assertRegex(run.stdout, r"=== stages\na +\d+ s  passed\nb +\d+ s  FAILED")
-        self.assertFalse((self.folder / "c").exists())
+def test_a_run_goes_on_after_a_failure_and_ends_with_one_table(runner, tmp_path):
+    run = runner("--full --short")
+    rows = "a .* passed, but over its budget", "b .* FAILED", "c .* passed", "d .* skipped: needs absent-one", "total"
+    assert re.search(".*\n".join(["=== stages", *rows]) + ".*\n$", run.stdout), run
+    assert (run.returncode, (tmp_path / "ran").read_text()) == (1, "1\n")
 
-    def test_a_failed_run_resumes_and_a_complete_run_starts_again(self):
-        stages = "stage a - sh -c 'echo a >>ran'; stage b - test -e repaired"
-        self.assertEqual(self.run_stages(stages).returncode, 1)
-        (self.folder / "repaired").touch()
-        for expected in ("a\n", "a\na\n"):
-            self.assertEqual(self.run_stages(stages).returncode, 0)
-            self.assertEqual((self.folder / "ran").read_text(), expected)
 
-    def test_a_stage_over_its_budget_passes_with_a_warning(self):
-        run = self.run_stages("slow() { SECONDS=$((SECONDS + 61)); }; stage a 60 slow; stage b 60 true")
-        self.assertEqual((run.returncode, run.stderr), (0, "warning: a passed, but over its budget of 60 s\n"))
+def test_a_failed_run_resumes_and_a_complete_run_starts_again(runner, tmp_path):
+    for code, expected in (1, "5\n"), (0, "5\n"), (0, "5\n5\n"):
+        assert (runner("--full --size n=5").returncode, (tmp_path / "ran").read_text()) == (code, expected)
+        (tmp_path / "repaired").touch()
 
-    def test_stage_names_are_unique(self):
-        lines = subprocess.check_output([HERE.parent / "test.sh", "--list"], text=True).splitlines()
-        self.assertEqual(len({line.split()[1] for line in lines}), len(lines))
 
-    def test_an_unknown_stage_is_refused_before_any_stage_runs(self):
-        words = [HERE.parent / "test.sh", "--only", "linters", "lintres"]
-        run = subprocess.run(words, capture_output=True, text=True, check=False)
-        self.assertEqual((run.returncode, run.stdout), (2, ""))
-        self.assertIn("no such stage: lintres", run.stderr)
+@mark.parametrize(
+    ("flags", "error"),
+    [("typo", "no such stage"), ("d", "absent-one.*\n.*absent-two"), ("--size m=1", "m=1"), ("--size n=x", "'x'")],
+    ids=["stage", "tools", "size", "value"],
+)
+def test_a_mistake_is_named_before_any_stage_runs(runner, flags, error):
+    run = runner(f"--only a {flags}")
+    assert run.returncode and not run.stdout and re.search(error, run.stderr), run

@@ -4,10 +4,33 @@ import abc
 import random
 import time
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from brokers import new_cluster
-from case import Case, Failure, Process
-from records import KEYS, Feed, Reader, TopicWriter, compare, read_all
+from brokers import Katomic, create_topics
+from confluent_kafka.cimpl import NewTopic
+from harness import COMPAT, Case, Failure, Process, say, tools
+from harness.kafka import Kafka
+from records import KEYS, PARTITIONS, Feed, Reader, TopicWriter, compare, read_all
+
+APPS = COMPAT / "apps"
+
+
+@dataclass(frozen=True)
+class Plan:
+    # `katomic` or `kafka`.
+    target: str
+    nodes: int
+    # SIGTERM if true, otherwise SIGKILL.
+    planned: bool
+    restarts: int
+    settings: list[str]
+
+
+def java(case: Case, name: str) -> list[str]:
+    """Returns the command of a JVM with the application of a folder."""
+    path, logger = tools.class_path(APPS / name, *(APPS / name).glob("*.java")), "-Dorg.slf4j.simpleLogger"
+    options = f"-Djava.io.tmpdir={case.home}", f"{logger}.showDateTime=true", f"{logger}.dateTimeFormat=HH:mm:ss.SSS"
+    return [*tools.JVM, *options, "-cp", path]
 
 
 class Application(abc.ABC):
@@ -29,9 +52,13 @@ class Application(abc.ABC):
     feed: Feed
     reader: Reader
 
-    def __init__(self, case: Case) -> None:
-        self.case = case
-        self.cluster = new_cluster(case, self.relayed)
+    def __init__(self, case: Case, plan: Plan) -> None:
+        self.case, self.plan = case, plan
+        shape = case, plan.nodes, plan.settings, self.relayed
+        self.cluster = Kafka(*shape) if plan.target == "kafka" else Katomic(*shape)
+
+    def create_topics(self, *names: str) -> None:
+        create_topics(self.case, self.cluster.bootstrap, [NewTopic(it, PARTITIONS, self.plan.nodes) for it in names])
 
     @abc.abstractmethod
     def start(self) -> Process:
@@ -47,10 +74,16 @@ class Application(abc.ABC):
 
     def librdkafka_settings(self) -> list[str]:
         """For a transactional producer. Kafka does not wake one that waits for a dropped group coordinator."""
-        return ["connections.max.idle.ms=10000"] if self.case.options.target == "kafka" else []
+        return ["connections.max.idle.ms=10000"] if self.plan.target == "kafka" else []
 
     def restart_broker(self, number: int) -> None:
-        self.cluster.stop_leader()
+        self.cluster.stop_leader(self.plan.planned)
+        self.start_broker()
+
+    def start_broker(self) -> None:
+        if self.plan.nodes > 1:
+            # Otherwise the old leader could be back before the election, and no other node would ever take over.
+            self.cluster.await_successor()
         self.cluster.start()
 
     def finish(self) -> str:
@@ -59,7 +92,7 @@ class Application(abc.ABC):
 
     def limit_aborts(self, aborts: list[str]) -> None:
         """Takes a log line for each abort. A crash may abort one transaction of a busy producer, a stop none."""
-        if self.case.planned and aborts:
+        if self.plan.planned and aborts:
             raise Failure(f"a planned restart aborted a transaction: {aborts[0]}")
         if len(aborts) > self.restarts_begun:
             raise Failure(f"{self.restarts_begun} kills aborted {len(aborts)} transactions: {aborts[-1]}")
@@ -79,7 +112,7 @@ class Application(abc.ABC):
     def run(self) -> str:
         case = self.case
         self.cluster.start()
-        self.cluster.create_topics("in", *self.outputs)
+        self.create_topics("in", *self.outputs)
         self.process = self.start()
         case.checks += [self.process.check_running, self.check]
         self.reader = Reader(case, self.cluster.bootstrap, self.outputs)
@@ -87,8 +120,8 @@ class Application(abc.ABC):
         # Twice: the first wait covers the application's start, the second shows that it has caught up.
         self.wait_for_progress()
         self.wait_for_progress()
-        case.say("the application is running")
-        for number in range(1, case.options.restarts + 1):
+        say("the application is running")
+        for number in range(1, self.plan.restarts + 1):
             # So that the signal meets another phase of the application's commit cycle each time.
             time.sleep(random.random())
             began = time.monotonic()
@@ -98,7 +131,7 @@ class Application(abc.ABC):
             self.reader.reconnect()
             self.wait_for_progress()
             times = f"broker back in {back - began:.1f} s, new output {time.monotonic() - back:.1f} s later"
-            case.say(f"restart {number} of {case.options.restarts}: {times}")
+            say(f"restart {number} of {self.plan.restarts}: {times}")
         self.feed.stop()
         self.wait_until_caught_up()
         stored = read_all(case, self.cluster.bootstrap, self.outputs)

@@ -6,9 +6,8 @@ import urllib.request
 from collections.abc import Callable
 from typing import Any
 
-from application import Application
-from case import HOST, Failure, Process
-from harness import LOCAL
+from application import Application, java
+from harness import HOST, LOCAL, Failure, Process
 from postgres import ROLE, start_postgres
 from records import KEYS
 
@@ -51,10 +50,10 @@ class Debezium(Application):
         }
         for store in ("config", "offset", "status"):
             worker[f"{store}.storage.topic"] = f"connect-{store}"
-            worker[f"{store}.storage.replication.factor"] = self.case.nodes
+            worker[f"{store}.storage.replication.factor"] = self.plan.nodes
         (self.case.home / "worker.properties").write_text("".join(f"{key}={value}\n" for key, value in worker.items()))
         main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        return self.case.spawn("connect", [*self.case.java("debezium"), main, "worker.properties"])
+        return self.case.spawn("connect", [*java(self.case, "debezium"), main, "worker.properties"])
 
     def sql(self, statement: str, *parameters: int) -> int:
         """Returns the number of rows."""

@@ -1,9 +1,7 @@
 """The fan-out worker, a busy plain producer: a crash may abort one transaction, a planned restart may not."""
 
-import sys
-
-from application import Application
-from case import APPS, Process
+from application import APPS, Application
+from harness import Process, tools
 
 
 class Fanout(Application):
@@ -11,7 +9,7 @@ class Fanout(Application):
     rate = 400
 
     def start(self) -> Process:
-        command = [sys.executable, APPS / "fanout/worker.py", self.cluster.bootstrap, ",".join(self.outputs)]
+        command = [tools.python(APPS), APPS / "fanout/worker.py", self.cluster.bootstrap, ",".join(self.outputs)]
         command += self.librdkafka_settings()
         return self.case.spawn("fanout", command)
 

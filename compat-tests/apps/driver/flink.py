@@ -2,10 +2,9 @@
 
 import re
 import socket
-import sys
 
-from application import Application
-from case import COMPAT, HOST, Case, Failure, Process, addresses
+from application import Application, Plan, java
+from harness import HOST, Case, Failure, Process
 
 END_TXN = 26
 
@@ -13,7 +12,7 @@ END_TXN = 26
 class Flink(Application):
     def start(self) -> Process:
         options = ["--add-opens=java.base/java.util=ALL-UNNAMED", "-Dorg.slf4j.simpleLogger.log.org.apache.kafka=warn"]
-        command = [*self.case.java("flink"), *options, "Job", self.cluster.bootstrap, *self.case.ports(2)]
+        command = [*java(self.case, "flink"), *options, "Job", self.cluster.bootstrap, *self.case.ports(2)]
         return self.case.spawn("flink", command)
 
     def check(self) -> None:
@@ -37,14 +36,9 @@ class FlinkCommit(Flink):
 
     relayed = True
 
-    def __init__(self, case: Case) -> None:
-        super().__init__(case)
-        [self.control_port] = case.ports()
-        command = [sys.executable, COMPAT / "relay.py", "--control", addresses([self.control_port])]
-        command += ["--listen", self.cluster.bootstrap, "--upstream", addresses(self.cluster.ports)]
-        relay = case.spawn("relay", command)
-        case.checks.append(relay.check_running)
-        case.wait("the relay to listen", lambda: relay.lines("relay: ready"))
+    def __init__(self, case: Case, plan: Plan) -> None:
+        super().__init__(case, plan)
+        self.control_port = case.relay(self.cluster.bootstrap, self.cluster.upstream)
 
     def relay(self, command: str) -> str:
         with socket.create_connection((HOST, self.control_port)) as connection, connection.makefile() as answers:
@@ -57,6 +51,6 @@ class FlinkCommit(Flink):
     def restart_broker(self, number: int) -> None:
         rule = self.relay(f"arm hold request {END_TXN} 1").split()[1]
         self.case.wait("Flink to send EndTxn", lambda: self.relay(f"wait {rule} 1") == "ok")
-        self.cluster.stop_leader()
+        self.cluster.stop_leader(self.plan.planned)
         self.relay(f"cut {rule}")
-        self.cluster.start()
+        self.start_broker()

@@ -7,17 +7,14 @@ import signal
 import tempfile
 
 import psycopg2
+from harness import HOST, Case, Failure, Process
 from psycopg2.extensions import connection
-
-from case import HOST, Case, Failure, Process
 
 ROLE = "outbox"
 
 
 def programs() -> pathlib.Path:
     installed = list(pathlib.Path("/usr/lib/postgresql").glob("*/bin/initdb"))
-    if not installed:
-        raise Failure("PostgreSQL is missing; install it with: apt-get install postgresql")
     return max(installed, key=lambda initdb: float(initdb.parent.parent.name)).parent
 
 
@@ -27,21 +24,21 @@ def start_postgres(case: Case, port: int) -> connection:
     # PostgreSQL refuses to run as root, and another user cannot enter the case's folder.
     user = "postgres" if os.geteuid() == 0 else None
     data = pathlib.Path(tempfile.mkdtemp(prefix="katomic-apps-postgres."))
-    case.cleanup.callback(shutil.rmtree, data)
+    case.callback(shutil.rmtree, data)
     if user:
         shutil.chown(data, user)
     options = ["--no-sync", "--auth=trust", "--no-locale", "--encoding=UTF8", f"--username={ROLE}"]
-    initdb = case.spawn("initdb", [folder / "initdb", *options, data], data, user)
+    initdb = case.spawn("initdb", [folder / "initdb", *options, data], cwd=data, user=user)
     case.wait("initdb", initdb.ended)
     if initdb.child.returncode != 0:
         raise Failure(f"initdb failed: {initdb.output()}")
     command = [folder / "postgres", "-D", data, "-h", HOST, "-p", port, "-k", "", "-c", "wal_level=logical"]
-    server = case.spawn("postgres", command, data, user)
-    case.cleanup.callback(shut_down, server)
+    server = case.spawn("postgres", command, cwd=data, user=user)
+    case.callback(shut_down, server)
     case.checks.append(server.check_running)
     case.wait("PostgreSQL to start", lambda: server.lines("ready to accept connections"))
     database = psycopg2.connect(host=HOST, port=port, user=ROLE, dbname="postgres")
-    case.cleanup.callback(database.close)
+    case.callback(database.close)
     database.autocommit = True
     return database
 

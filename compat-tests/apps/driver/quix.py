@@ -1,16 +1,14 @@
 """Quix Streams with exactly-once processing: the process may not exit."""
 
-import sys
-
-from application import Application
-from case import APPS, Process
+from application import APPS, Application
+from harness import Process, tools
 
 
 class Quix(Application):
     counted = True
 
     def start(self) -> Process:
-        command = [sys.executable, APPS / "quix/app.py", self.cluster.bootstrap, *self.librdkafka_settings()]
+        command = [tools.python(APPS), APPS / "quix/app.py", self.cluster.bootstrap, *self.librdkafka_settings()]
         return self.case.spawn("quix", command)
 
     def check(self) -> None:

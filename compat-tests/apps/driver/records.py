@@ -9,8 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
-
-from case import Case, Failure
+from harness import Case, Failure
 
 KEYS = 10
 PARTITIONS = 2
@@ -44,7 +43,7 @@ class Feed:
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
         case.checks.append(self.check)
-        case.cleanup.callback(self.stop)
+        case.callback(self.stop)
 
     def run(self) -> None:
         size = max(1, round(self.rate * FEED_INTERVAL))
@@ -71,7 +70,7 @@ class TopicWriter:
 
     def __init__(self, case: Case, bootstrap: str) -> None:
         self.producer = Producer({**client_config(bootstrap), "enable.idempotence": True, "message.timeout.ms": 0})
-        case.cleanup.callback(self.producer.purge)
+        case.callback(self.producer.purge)
 
     def write(self, numbers: range) -> None:
         for number in numbers:
@@ -97,7 +96,7 @@ class Reader:
         # Not OFFSET_BEGINNING: its lookup fails for good at a Kafka node that has just started.
         self.positions = dict.fromkeys(self.unfinished, 0)
         self.consumer = self.connect()
-        case.cleanup.callback(lambda: self.consumer.close())
+        case.callback(lambda: self.consumer.close())
 
     def reconnect(self) -> None:
         """Continues with a new consumer, so that the case does not depend on how the old one recovers."""

@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from application import Application
-from case import Failure, Process
+from application import Application, java
+from harness import Failure, Process
 from records import Reader, TopicWriter, read_all
 
 DEAD_LETTERS = "in-dlt"
@@ -15,7 +15,7 @@ class Spring(Application):
     max_backlog = 30
 
     def start(self) -> Process:
-        self.cluster.create_topics(DEAD_LETTERS)
+        self.create_topics(DEAD_LETTERS)
         self.dead_letters = Reader(self.case, self.cluster.bootstrap, [DEAD_LETTERS])
         settings = {
             "bootstrap-servers": self.cluster.bootstrap,
@@ -25,7 +25,7 @@ class Spring(Application):
             "consumer.isolation-level": "read_committed",
         }
         arguments = [f"--spring.kafka.{key}={value}" for key, value in settings.items()]
-        return self.case.spawn("spring", [*self.case.java("spring"), "demo.App", *arguments])
+        return self.case.spawn("spring", [*java(self.case, "spring"), "demo.App", *arguments])
 
     def open_input(self) -> Callable[[range], None]:
         """One record that the listener refuses comes first. It proves that rollbacks and dead letters are seen."""

@@ -1,7 +1,7 @@
 """Kafka Streams with exactly_once_v2: no task may be restarted, and no store rebuilt."""
 
-from application import Application
-from case import Failure, Process
+from application import Application, java
+from harness import Failure, Process
 from records import PARTITIONS
 
 
@@ -10,10 +10,10 @@ class Streams(Application):
 
     def start(self) -> Process:
         settings = [f"bootstrap.servers={self.cluster.bootstrap}", "state.dir=state"]
-        if self.case.options.target == "kafka":
+        if self.plan.target == "kafka":
             # Kafka can take longer to restart than Streams' default of 10 s.
             settings.append("transaction.timeout.ms=60000")
-        return self.case.spawn("streams", [*self.case.java("streams"), "App", *settings])
+        return self.case.spawn("streams", [*java(self.case, "streams"), "App", *settings])
 
     def check(self) -> None:
         self.process.forbid("a store was rebuilt", "APP restores")

@@ -2,7 +2,10 @@
 
 import unittest
 
+from pytest import mark
 from records import compare
+
+pytestmark = [mark.stage("checkers"), mark.gate]
 
 
 class CompareTest(unittest.TestCase):

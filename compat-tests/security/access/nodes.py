@@ -1,11 +1,8 @@
 """Keys, nodes and clients for the tests."""
 
 import atexit
-import base64
 import contextlib
 import functools
-import http.client
-import itertools
 import os
 import shlex
 import shutil
@@ -13,54 +10,28 @@ import socket
 import ssl
 import subprocess
 import tempfile
-import time
-import unittest
 from pathlib import Path
 
-PROGRAM = os.environ["KATOMIC_BIN"]
+import harness
+from harness import request, run, until
+from harness.certificates import issue
+from pytest import fixture, mark
+
+MARKS = [mark.stage("access"), mark.extended]
 SECRET = "test-secret"
 ACLS = "authorizer.class.name=StandardAuthorizer"
 KEYS = ["ssl.keystore.location=node-with-key.pem", "ssl.truststore.location=ca.pem"]
 MUTUAL = [*KEYS, "listener.security.protocol.map=SSL", "ssl.client.auth=required"]
-HOSTS = "subjectAltName=DNS:localhost,IP:127.0.0.1"
-# Below the range from which the system gives ports to clients.
-PORTS = itertools.count(10_000 + os.getpid() % 8 * 1_000)
-
-
-def port():
-    for number in PORTS:
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            probe.bind(("127.0.0.1", number))
-            return number
-    raise AssertionError("no port is free")
-
-
-def until(what, holds):
-    deadline = time.monotonic() + 60
-    while not holds():
-        assert time.monotonic() < deadline, f"not within a minute: {what}"
-        time.sleep(0.05)
 
 
 def tool(folder, line):
-    subprocess.run(shlex.split(line), cwd=folder, check=True, capture_output=True)
-
-
-def issue(folder, name, subject, *extensions):
-    """Writes NAME.pem, NAME.key and NAME-with-key.pem."""
-    added = " ".join(f"-addext {it}" for it in ["basicConstraints=CA:FALSE", *(extensions or [HOSTS])])
-    key = f"-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key"
-    tool(folder, f"openssl req -x509 {key} -subj '{subject}' -out {name}.pem -CA ca.pem -CAkey ca.key {added}")
-    both = "".join((folder / f"{name}.{end}").read_text() for end in ("pem", "key"))
-    (folder / f"{name}-with-key.pem").write_text(both)
+    run(*shlex.split(line), cwd=folder)
 
 
 @functools.cache
 def keys():
     folder = Path(tempfile.mkdtemp(prefix="katomic-keys."))
     atexit.register(shutil.rmtree, folder)
-    usage = "-addext keyUsage=critical,keyCertSign,cRLSign"
-    tool(folder, f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem {usage}")
     for name, subject in {"node": "/CN=localhost", "chief": "/CN=chief", "ann": "/CN=ann"}.items():
         issue(folder, name, subject)
     tool(folder, f"openssl pkcs12 -export -in node-with-key.pem -certfile ca.pem -out node.p12 -passout pass:{SECRET}")
@@ -80,64 +51,50 @@ def sets(settings):
     return shlex.join(word for setting in settings for word in ("--set", setting))
 
 
-class Node:
+class Node(harness.Node):
+    """It sees only the site's variables. Each start stops the process before it, and begins a new log."""
+
     def __init__(self, site, number=0):
-        self.site, self.number, self.process = site, number, None
-        self.kafka, self.admin, self.rpc = (f"127.0.0.1:{port()}" for _ in range(3))
-        site.addCleanup(self.stop)
+        super().__init__(site.case, node_id=number, name="data")
+        self.site = site
 
-    def flags(self):
+    def places(self):
         addresses = f"--kafka-addr {self.kafka} --admin-addr {self.admin} --rpc-addr {self.rpc}"
-        return f"--node-id {self.number} --data-dir data-{self.number} {addresses}"
+        return f"--node-id {self.id} --data-dir data-{self.id} {addresses}"
 
-    def launch(self, words, program=PROGRAM):
-        self.stop()
-        folder, variables = self.site.dir, self.site.variables
-        with (folder / f"log-{self.number}").open("w") as log:
-            self.process = subprocess.Popen([program, *words], cwd=folder, env=variables, stderr=log, umask=0o022)
-        return self
+    def launch(self, words=()):
+        if self.is_up:
+            self.stop()
+        self.directory.with_suffix(".log").write_text("")
+        return super().launch(words, env=self.site.variables, umask=0o022)
 
-    def start(self, settings=(), seeds=(), program=PROGRAM):
-        seeds = ",".join(node.rpc for node in seeds)
-        return self.launch(shlex.split(f"serve {self.flags()} --seeds={seeds} {sets(settings)}"), program)
-
-    def stop(self):
-        if self.process:
-            self.process.terminate()
-            self.process.wait()
+    def start(self, settings=(), seeds=()):
+        self.settings, self.seeds = settings, [node.rpc for node in seeds]
+        return self.launch()
 
     def log(self):
-        return (self.site.dir / f"log-{self.number}").read_text()
+        return self.process.output()
 
     def ready(self):
         def answers():
-            assert self.process.poll() is None, self.log()
-            return any(self.http("GET /v1/status/ready", tls=it)[0] == 200 for it in (None, self.site.tls("ann")))
+            self.check_running()
+            return any(self.ask("GET /v1/status/ready", tls=it)[0] == 200 for it in (None, self.site.tls("ann")))
 
         until("the node is ready", answers)
         return self
 
-    def http(self, line, body=None, *, login=None, tls=None):
-        """Returns the status and the body. The status is 0 if the connection fails."""
-        kind = functools.partial(http.client.HTTPSConnection, context=tls) if tls else http.client.HTTPConnection
-        headers = {"Authorization": "Basic " + base64.b64encode(login.encode()).decode()} if login else {}
-        try:
-            with contextlib.closing(kind(self.admin, timeout=30)) as connection:
-                connection.request(*line.split(), body, headers)
-                response = connection.getresponse()
-                return response.status, response.read().decode()
-        except (OSError, http.client.HTTPException) as error:
-            return 0, str(error)
+    def ask(self, line, body=None, **client):
+        return request(self.admin, line, body, **client)
 
 
-class Site(unittest.TestCase):
+@mark.needs("java", "openssl")
+class Site:
     """A folder with keys, in which nodes and commands run."""
 
-    def setUp(self):
-        self.dir = Path(tempfile.mkdtemp(prefix="katomic-access."))
-        self.addCleanup(shutil.rmtree, self.dir)
+    @fixture(autouse=True)
+    def folder(self, case):
+        self.case, self.dir, self.variables = case, case.home, {"HOME": str(case.home)}
         shutil.copytree(keys(), self.dir, dirs_exist_ok=True)
-        self.variables = {"HOME": str(self.dir)}
 
     def tls(self, name=None):
         context = ssl.create_default_context(cafile=self.dir / "ca.pem")
@@ -146,7 +103,7 @@ class Site(unittest.TestCase):
         return context
 
     def command(self, line, text=""):
-        words = [PROGRAM, *shlex.split(line)]
+        words = [self.case.binary, *shlex.split(line)]
         if words[1] == "rpk" and "RPK" in os.environ:
             words[:2] = [os.environ["RPK"]]
         place = {"cwd": self.dir, "env": self.variables, "umask": 0o022}

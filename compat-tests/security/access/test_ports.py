@@ -9,10 +9,12 @@ import threading
 import time
 from pathlib import Path
 
+from harness import until
+from harness.certificates import HOSTS, issue
 from nodes import (
     ACLS,
-    HOSTS,
     KEYS,
+    MARKS,
     MUTUAL,
     SECRET,
     Node,
@@ -22,12 +24,11 @@ from nodes import (
     connect,
     convert,
     is_served,
-    issue,
     sets,
     tool,
-    until,
 )
 
+pytestmark = MARKS
 OPEN = ["/metrics", "/public_metrics", "/v1/status/ready", "/v1/status/live"]
 PEERS = ["katomic.rpc.tls=require", "katomic.rpc.principals=self", "ssl.truststore.location=ca.pem"]
 
@@ -40,8 +41,8 @@ def routes():
     return [(it.upper(), re.sub(r"\{\w+\}", "7", path)) for path, rest in found for it in methods.findall(rest)]
 
 
-class Keys(Site):
-    def test_every_format_serves_mutual_tls(self):
+class TestKeys(Site):
+    def test_every_format_serves_mutual_tls(self, subtests):
         password, of_key = f"ssl.keystore.password={SECRET}", f"ssl.key.password={SECRET}"
         convert(self.dir, "java.p12", "-deststoretype PKCS12")
         convert(self.dir, "two.jks", "-deststoretype JKS -destkeypass other-secret")
@@ -63,7 +64,7 @@ class Keys(Site):
             forms.append(["node.pem", f"katomic.ssl.key.location={at}.key", of_key])
         node = Node(self)
         for store, *more in forms:
-            with self.subTest(store=store, more=more[:1]):
+            with subtests.test(store=store, more=more[:1]):
                 settings = [*MUTUAL, f"ssl.keystore.location={store}", *more]
                 node.start(settings).ready()
                 assert [is_served(node.kafka, self.tls(name)) for name in ("ann", None)] == [True, False]
@@ -111,47 +112,47 @@ class Keys(Site):
             assert path.stat().st_mode & 0o007 == 0, path
 
 
-class Peers(Site):
+class TestPeers(Site):
     def start(self, node, seeds, *more):
-        return node.start([*PEERS, f"ssl.keystore.location=n{node.number}-with-key.pem", *more], seeds)
+        return node.start([*PEERS, f"ssl.keystore.location=n{node.id}-with-key.pem", *more], seeds)
 
     def test_a_client_that_the_shared_rules_map_to_a_nodes_name_cannot_join(self):
         rules = "ssl.principal.mapping.rules=RULE:^CN=.*,OU=(.*)$/$1/"
         *members, client = nodes = [Node(self, number) for number in range(3)]
         for node in nodes:
-            issue(self.dir, f"n{node.number}", f"/OU=ops/CN=n{node.number}")
+            issue(self.dir, f"n{node.id}", f"/OU=ops/CN=n{node.id}")
         for _ in range(2):
             for node in [self.start(node, members, rules) for node in members]:
-                until("the subjects are recorded", (self.dir / f"data-{node.ready().number}/subjects.json").exists)
+                until("the subjects are recorded", (self.dir / f"data-{node.ready().id}/subjects.json").exists)
             self.start(client, members, rules)
             until("the client is refused", lambda: any("is no member" in node.log() for node in members))
-            assert len(json.loads(members[0].http("GET /v1/brokers")[1])) == 2
+            assert len(json.loads(members[0].ask("GET /v1/brokers")[1])) == 2
 
     def test_nodes_may_have_no_subject_and_only_server_auth(self):
         *members, other = nodes = [Node(self, number) for number in range(3)]
         for node in nodes:
             names = "subjectAltName=DNS:other" if node is other else HOSTS
-            issue(self.dir, f"n{node.number}", "/", names, "extendedKeyUsage=serverAuth")
+            issue(self.dir, f"n{node.id}", "/", names, "extendedKeyUsage=serverAuth")
             self.start(node, members, "listener.security.protocol.map=SSL", "ssl.client.auth=required")
         issue(self.dir, "client", "/")
         assert all(is_served(node.ready().kafka, self.tls("client")) for node in members)
         self.fails(f"cluster add {other.rpc} --admin-addr {members[0].admin}")
-        assert len(json.loads(members[0].http("GET /v1/brokers")[1])) == 2
+        assert len(json.loads(members[0].ask("GET /v1/brokers")[1])) == 2
 
 
-class Admin(Site):
+class TestAdmin(Site):
     def walk(self, node, refused, superuser):
         assert len(routes()) > 40
         for method, path in routes():
             for client, status in refused:
                 expected = 200 if path in OPEN and status else status
-                assert node.http(f"{method} {path}", **client)[0] == expected, (method, path, client)
-            assert node.http(f"{method} {path}", **superuser)[0] not in {0, 401, 403, 405}, (method, path)
+                assert node.ask(f"{method} {path}", **client)[0] == expected, (method, path, client)
+            assert node.ask(f"{method} {path}", **superuser)[0] not in {0, 401, 403, 405}, (method, path)
 
     def test_every_route_needs_a_superusers_password(self):
         self.variables["RP_BOOTSTRAP_USER"] = "chief:pw"
         node = Node(self).start(["katomic.admin.require.auth=true", "super.users=User:chief"]).ready()
-        assert node.http("POST /v1/security/users", '{"username":"ann","password":"pw"}', login="chief:pw")[0] == 200
+        assert node.ask("POST /v1/security/users", '{"username":"ann","password":"pw"}', login="chief:pw")[0] == 200
         self.walk(node, [({}, 401), ({"login": "ann:pw"}, 403)], {"login": "chief:pw"})
 
     def test_every_route_needs_a_superusers_certificate(self):
@@ -159,7 +160,7 @@ class Admin(Site):
         node = Node(self).start(settings).ready()
         self.walk(node, [({"tls": self.tls()}, 0), ({"tls": self.tls("ann")}, 403)], {"tls": self.tls("chief")})
         node.start([*settings, "listener.name.admin.ssl.client.auth=required"]).ready()
-        assert node.http("GET /v1/brokers", tls=self.tls("ann"))[0] == 200
+        assert node.ask("GET /v1/brokers", tls=self.tls("ann"))[0] == 200
         assert "each of them can administer" in node.log()
 
     def test_a_client_without_tls_gets_a_hint(self):
@@ -190,6 +191,6 @@ class Admin(Site):
             # The best of five, because other work may hold the processors.
             for _ in range(5):
                 began = time.monotonic()
-                assert node.http(f"PUT /v1/cluster_config{query}", body)[0] == status
+                assert node.ask(f"PUT /v1/cluster_config{query}", body)[0] == status
                 times.append(time.monotonic() - began)
             assert min(times) < 0.1, times

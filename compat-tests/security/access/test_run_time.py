@@ -3,12 +3,22 @@
 import json
 import shlex
 
-from nodes import ACLS, Node, Site, asks_metadata, connect, is_served, until
+from harness import until
+from nodes import (
+    ACLS,
+    MARKS,
+    Node,
+    Site,
+    asks_metadata,
+    connect,
+    is_served,
+)
 
+pytestmark = MARKS
 CHIEF = "-X user=chief -X pass=pw"
 
 
-class RunTime(Site):
+class TestRunTime(Site):
     def cluster(self, count, settings=()):
         nodes = [Node(self, number) for number in range(count)]
         self.variables.update(RPK_BROKERS=nodes[0].kafka, RPK_ADMIN_HOSTS=",".join(node.admin for node in nodes))
@@ -37,17 +47,15 @@ class RunTime(Site):
         new = Node(self, 3).start(backup, nodes)
         until("the new node waits", lambda: "katomic cluster add" in new.log())
         self.ok(f"cluster add {new.rpc} --admin-addr {first.admin}")
-        leader = json.loads(first.http("GET /v1/cluster/status")[1])["leader"]
-        until(
-            "the backup is current", lambda: "katomic_backup_age_seconds 0\n" in nodes[leader].http("GET /metrics")[1]
-        )
+        leader = json.loads(first.ask("GET /v1/cluster/status")[1])["leader"]
+        until("the backup is current", lambda: "katomic_backup_age_seconds 0\n" in nodes[leader].ask("GET /metrics")[1])
         self.ok("restore --from store --data-dir data-4 --node-id 4 --download-all")
         for node in (lagging, new, Node(self, 4).start()):
             assert not is_served(node.ready().kafka)
-            self.ok(f"topic create on-{node.number} --bootstrap {node.kafka} {CHIEF}")
+            self.ok(f"topic create on-{node.id} --bootstrap {node.kafka} {CHIEF}")
 
         self.ok(f"rpk cluster config set admin_api_require_auth true {CHIEF}")
-        assert first.http("GET /v1/brokers")[0] == 401
+        assert first.ask("GET /v1/brokers")[0] == 401
         self.fails(f"rpk cluster config set superusers [nobody] {CHIEF}", "no superuser could log in")
         self.ok(f"rpk cluster config set enable_sasl false {CHIEF}")
         until("all nodes are open", lambda: all(is_served(node.kafka) for node in (*nodes, new)))
@@ -68,9 +76,9 @@ class RunTime(Site):
         self.variables["KATOMIC_MODE"] = "dev-container"
         old, new, explicit = Node(self, 0), Node(self, 1), "--mode dev-container"
         for node, mode, status in [(old, "", 401), (old, explicit, 401), (new, explicit, 200), (new, explicit, 200)]:
-            node.launch(shlex.split(f"redpanda start {node.flags()} --config redpanda.yaml {mode}")).ready()
+            node.launch(shlex.split(f"redpanda start {node.places()} --config redpanda.yaml {mode}")).ready()
             users = [json.dumps({"username": name, "password": "pw"}) for name in ("chief", "ann")]
-            assert [node.http("POST /v1/security/users", user)[0] for user in users][1] == status
+            assert [node.ask("POST /v1/security/users", user)[0] for user in users][1] == status
 
     def test_rpk_changes_settings_lists_partitions_and_decommissions(self):
         nodes = self.cluster(3)
@@ -78,14 +86,14 @@ class RunTime(Site):
         self.ok("rpk cluster config set log_retention_ms 60000")
         until(
             "all nodes have it",
-            lambda: all('"log_retention_ms":60000' in it.http("GET /v1/cluster_config")[1] for it in nodes),
+            lambda: all('"log_retention_ms":60000' in it.ask("GET /v1/cluster_config")[1] for it in nodes),
         )
         self.ok("rpk cluster config export -f all.yaml")
         text = (self.dir / "all.yaml").read_text()
         (self.dir / "all.yaml").write_text(text.replace("log_retention_ms: 60000", "log_retention_ms: 70000"))
         self.ok("rpk cluster config import -f all.yaml")
         changed = "GET /v1/cluster_config?include_defaults=false"
-        until("it is imported", lambda: json.loads(nodes[0].http(changed)[1]) == {"log_retention_ms": 70000})
+        until("it is imported", lambda: json.loads(nodes[0].ask(changed)[1]) == {"log_retention_ms": 70000})
         until(
             "node 2 leads",
             lambda: self.command(f"cluster transfer --to 2 --admin-addr {nodes[0].admin}").returncode == 0,
@@ -100,4 +108,4 @@ class RunTime(Site):
         self.variables["RPK_ADMIN_HOSTS"] = nodes[0].admin
         assert "successfully" in self.ok("rpk redpanda admin brokers decommission-status 2")
         until("two are listed", lambda: self.ok("rpk redpanda admin brokers list").count("active") == 2)
-        assert "no roles" in nodes[0].http("GET /v1/security/roles")[1]
+        assert "no roles" in nodes[0].ask("GET /v1/security/roles")[1]

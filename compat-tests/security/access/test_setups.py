@@ -8,22 +8,29 @@ import shlex
 import shutil
 from pathlib import Path
 
-from nodes import Node, Site, is_served, port, tool
+from nodes import (
+    MARKS,
+    Node,
+    Site,
+    is_served,
+    tool,
+)
+from pytest import mark
 
+pytestmark = MARKS
 SETUPS = sorted(Path(__file__).with_name("setups").glob("*.txt"))
 
 
-class Setups(Site):
-    def test_each_starts_with_the_protection_that_it_asks_for(self):
+class TestSetups(Site):
+    @mark.parametrize("path", SETUPS, ids=lambda path: path.stem)
+    def test_it_starts_with_the_protection_that_it_asks_for(self, path):
         assert len(SETUPS) == 12
-        for path in SETUPS:
-            with self.subTest(path.stem):
-                self.setUp()
-                self.play(path.read_text())
+        self.play(path.read_text())
 
     def prepare(self, node, text):
         """Writes the files and sets the variables. Returns the lines of each section."""
-        places = collections.defaultdict(port, dir=self.dir, admin=node.admin.split(":")[1], rpc=node.rpc.split(":")[1])
+        places = collections.defaultdict(lambda: self.case.ports()[0])
+        places.update(dir=self.dir, admin=node.admin.split(":")[1], rpc=node.rpc.split(":")[1])
         text = re.sub(r"\{(\w+)\}", lambda found: str(places[found[1]]), text)
         sections = {name: lines for name, *lines in map(str.splitlines, text.split("--- ")[1:])}
         for name, lines in sections.items():
@@ -56,16 +63,14 @@ class Setups(Site):
             if address == node.rpc:
                 assert (is_open and not tls) or report["ports"][-1]["login"] in {"closed", "certificate"}
             elif address == node.admin:
-                assert is_open or node.http("GET /v1/brokers", tls=tls)[0] == 401
-                assert not tls or node.http("GET /v1/status/live")[0] == 0
+                assert is_open or node.ask("GET /v1/brokers", tls=tls)[0] == 401
+                assert not tls or node.ask("GET /v1/status/live")[0] == 0
             else:
                 assert (is_served(address), is_served(address, tls)) == (is_open and not tls, is_open), fields
                 self.log_in(address, asked, user)
         if "acls=yes" in text:
             login, tls = user and ":".join(user[:2]), self.tls() if "RPK_ADMIN_TLS_CA" in self.variables else None
-            assert json.loads(node.http("GET /v1/cluster_config", login=login, tls=tls)[1])[
-                "kafka_enable_authorization"
-            ]
+            assert json.loads(node.ask("GET /v1/cluster_config", login=login, tls=tls)[1])["kafka_enable_authorization"]
         node.stop()
 
     def log_in(self, address, asked, user):

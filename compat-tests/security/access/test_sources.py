@@ -4,8 +4,18 @@ import json
 import re
 from pathlib import Path
 
-from nodes import ACLS, KEYS, SECRET, Node, Site, is_served, sets
+from nodes import (
+    ACLS,
+    KEYS,
+    MARKS,
+    SECRET,
+    Node,
+    Site,
+    is_served,
+    sets,
+)
 
+pytestmark = MARKS
 MISTAKES = [
     ("a.yaml", "redpanda:\n  admin:\n    address: a\n    port: 1\n    enable_sasl: true", "enable_sasl", "below admin"),
     ("a.yaml", "rpk:\n  tune_cpu: true\n  log_retention_ms: -1", "log_retention_ms", "below rpk"),
@@ -20,15 +30,15 @@ MISTAKES = [
 ]
 
 
-class Sources(Site):
+class TestSources(Site):
     def check(self, line):
         report = json.loads(self.ok(f"config check {line} --json"))
         return {it["name"]: (it["value"], it["source"]) for it in report["settings"]}, report["ports"]
 
-    def test_all_mistakes_of_a_file_are_named(self):
+    def test_all_mistakes_of_a_file_are_named(self, subtests):
         for name, text, *parts in MISTAKES:
             (self.dir / name).write_text(text)
-            with self.subTest(text=text):
+            with subtests.test(text=text):
                 self.fails(f"config check --config {name}", *parts)
                 self.fails(f"serve --config {name}", *parts)
         assert not (self.dir / "katomic-data").exists()
@@ -90,10 +100,10 @@ class Sources(Site):
         self.variables.update(KAFKA_LISTENER_SECURITY_PROTOCOL_MAP="default:SASL_PLAINTEXT")
         for _ in range(2):
             assert not is_served(new.start().ready().kafka)
-        assert old.start().process.wait(60) == 2
+        assert old.start().process.child.wait(60) == 2
         assert all(name in old.log() for name in self.variables if name.startswith("KAFKA_"))
         self.fails("config check --kafka-addr other://localhost:1", "listener.security.protocol.map")
-        self.check(f"{old.flags()} {sets([ACLS, 'listener.security.protocol.map=SASL_PLAINTEXT'])}")
+        self.check(f"{old.places()} {sets([ACLS, 'listener.security.protocol.map=SASL_PLAINTEXT'])}")
         for choice in ("ignore", "follow"):
             self.variables["KATOMIC_KAFKA_VARIABLES"] = choice
             assert is_served(old.start().ready().kafka) == (choice == "ignore")

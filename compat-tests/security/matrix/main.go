@@ -1,5 +1,5 @@
 // Command matrix sends every API at every version as principals with and without rights, and compares the answers
-// with Apache Kafka's. run.sh starts the broker and calls it.
+// with Apache Kafka's. test_matrix.py starts the broker and calls it.
 package main
 
 import (

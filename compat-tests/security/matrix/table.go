@@ -84,7 +84,7 @@ func readRecording(path string) recording {
 
 func (r recording) String() string {
 	var text strings.Builder
-	text.WriteString("# Apache Kafka's answers. Written by `run.sh --target kafka --write`; do not edit.\n")
+	text.WriteString("# Apache Kafka's answers. Written by the stage acls-on-kafka; do not edit.\n")
 	for _, key := range slices.Sorted(maps.Keys(r.served)) {
 		fmt.Fprintf(&text, "serves %s v%d-%d\n", kmsg.NameForKey(key), r.served[key].first, r.served[key].last)
 	}

@@ -5,14 +5,20 @@ import threading
 from collections import Counter
 from collections.abc import Callable
 
-from checks import PATIENCE_S, expect, until
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from harness import Failure, retry
+from harness import Failure, expect, retry, until
 
+PATIENCE_S = 60
 TOPIC, PARTITIONS, ABORT_EVERY = "orders", 3, 5
 # librdkafka reports these while a node restarts, and recovers from them by itself.
 PASSING = {KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN}
 LOG = logging.getLogger("clients")
+
+
+def secured_client(user: str, password: str) -> dict[str, str]:
+    """Returns the client settings that docs/security.md names."""
+    login = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": user, "sasl.password": password}
+    return {"security.protocol": "SASL_SSL", "ssl.ca.location": "ca.pem", **login}
 
 
 def retried(call: Callable[[float], object]) -> None:
@@ -21,7 +27,6 @@ def retried(call: Callable[[float], object]) -> None:
 
 class Load:
     def __init__(self) -> None:
-        logging.basicConfig(filename="clients.log", level=logging.INFO, format="%(asctime)s %(message)s")
         self.begun = 0
         self.committed: list[int] = []
         self.failed: list[str] = []

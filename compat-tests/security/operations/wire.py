@@ -8,7 +8,8 @@ import socket
 import ssl
 import struct
 
-from checks import PATIENCE_S, expect
+from harness import expect
+from load import PATIENCE_S
 
 METADATA, SASL_HANDSHAKE, CREATE_TOPICS, SASL_AUTHENTICATE = 3, 17, 19, 36
 

@@ -1,4 +1,4 @@
-// Does the jobs of ../drive.py with franz-go. Its package sr has the registry's client and the framing, but no codecs.
+// Does the jobs of ../test_serializers.py with franz-go. Its package sr has the registry's client and the framing, but no codecs.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Does the jobs of ../drive.py: client.js LIBRARY SETTINGS. KafkaJS carries the records of both libraries.
+// Does the jobs of ../test_serializers.py: client.js LIBRARY SETTINGS. KafkaJS carries the records of both libraries.
 const readline = require('node:readline');
 const { Kafka, Partitioners, logLevel } = require('kafkajs');
 

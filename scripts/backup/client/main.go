@@ -1,4 +1,4 @@
-// The clients of scripts/backup.sh. The first argument names one of them.
+// The clients of the backup's checks. The first argument names one of them.
 package main
 
 import (

@@ -1,4 +1,4 @@
-//! Gives this module's verdicts to `compat-tests/schemas/run.sh`, which compares them with those of other programs.
+//! Gives this module's verdicts to `compat-tests/schemas`, which compares them with those of other programs.
 
 use serde_json::{Value, json};
 
@@ -33,7 +33,7 @@ fn verdict(pair: &Pair) -> Value {
 }
 
 #[test]
-#[ignore = "compat-tests/schemas/run.sh generates its input"]
+#[ignore = "compat-tests/schemas generates its input"]
 fn generated_pairs_get_verdicts_and_stable_normal_forms() {
     on_parser_stack(|| {
         let path = std::env::var("SCHEMA_PAIRS").expect("SCHEMA_PAIRS names the input");

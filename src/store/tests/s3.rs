@@ -1,4 +1,4 @@
-//! The store on a real S3 server, which `scripts/seaweedfs.sh` starts.
+//! The store on a real S3 server, which `scripts/test.sh --only backup` starts.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -14,7 +14,7 @@ fn open() -> (Store, ()) {
     (Store::open(&options("katomic")).unwrap(), ())
 }
 
-suite!(open, #[ignore = "needs SeaweedFS, by scripts/backup.sh"]);
+suite!(open, #[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]);
 
 /// Returns the messages with which the operations fail.
 async fn failures(store: &Store) -> [String; 5] {
@@ -28,7 +28,7 @@ async fn failures(store: &Store) -> [String; 5] {
 }
 
 #[tokio::test]
-#[ignore = "needs SeaweedFS, by scripts/backup.sh"]
+#[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]
 async fn a_wrong_secret_key_fails_every_s3_request() {
     let credentials = Credentials::Keys { id: "katomic-test".into(), secret: "a-wrong-one".into() };
     let store = Store::open(&StoreOptions { credentials, ..options("katomic") }).unwrap();
@@ -39,7 +39,7 @@ async fn a_wrong_secret_key_fails_every_s3_request() {
 }
 
 #[tokio::test]
-#[ignore = "needs SeaweedFS, by scripts/backup.sh"]
+#[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]
 async fn a_missing_bucket_is_not_an_empty_store() {
     let [put, others @ ..] = failures(&Store::open(&options("missing")).unwrap()).await;
     // SeaweedFS tries to create the bucket, which these keys may not.
@@ -50,7 +50,7 @@ async fn a_missing_bucket_is_not_an_empty_store() {
 }
 
 #[tokio::test]
-#[ignore = "needs SeaweedFS, by scripts/backup.sh"]
+#[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]
 async fn a_paginated_s3_listing_returns_every_key() {
     let (store, ()) = open();
     let names: Vec<String> = (0..1100).map(|number| format!("{number:04}")).collect();

@@ -1,0 +1,32 @@
+"""What a test can ask for with the marker `needs`."""
+
+import functools
+
+from .processes import attempt
+
+# By name: a line of bash that finds it, and how to get it. Any other name is a program and its Debian package.
+SPECIAL = {
+    "root": ("[ $UID = 0 ]", "run as root"),
+    "cargo": ("type cargo cc", "Rust 1.95 or later, and a C compiler"),
+    "cargo-deny": ("cargo deny --version", "cargo install --locked cargo-deny"),
+    "go": ("type go", "Go 1.26 or later"),
+    "node": ("type node npm", "Node.js 20 or later"),
+    "java": ("type java javac keytool mvn", "apt-get install openjdk-17-jdk-headless maven"),
+    "ip": ("type ip", "apt-get install iproute2"),
+    "seaweedfs": ("type weed || type micromamba", "weed 4.09 on the PATH, or micromamba"),
+    "postgresql": ("ls /usr/lib/postgresql/*/bin/initdb", "apt-get install postgresql"),
+    "librdkafka": ("cc -E - <<<'#include <librdkafka/rdkafka.h>'", "apt-get install librdkafka-dev"),
+    "rapidjson": ("c++ -E -x c++ - <<<'#include <rapidjson/document.h>'", "apt-get install g++ rapidjson-dev"),
+    "docker": ("type docker-compose && (type dockerd || docker info)", "a Docker engine, and docker-compose"),
+    "arm64": (
+        'type aarch64-linux-gnu-gcc qemu-aarch64 && ls "$(rustc --print sysroot)"/lib/rustlib/aarch64-*-gnu',
+        "apt-get install gcc-aarch64-linux-gnu qemu-user; rustup target add aarch64-unknown-linux-gnu",
+    ),
+}
+
+
+@functools.cache
+def lacks(name: str) -> str:
+    """Returns what is missing with how to get it, or an empty text."""
+    finds, hint = SPECIAL.get(name, (f"type {name}", f"apt-get install {name}"))
+    return f"{name} ({hint})" if attempt("bash", "-c", finds).returncode else ""

@@ -1,0 +1,58 @@
+"""The gate: linters, unit and wire tests, and short runs of clients and faults on the debug build."""
+
+import os
+
+from harness import shell, tools
+from harness.plugin import stage
+from pytest import mark
+
+pytestmark = [mark.gate, mark.profile("debug")]
+SOURCES = [
+    stage("linters", "scripts/lint.sh --no-floor", marks=[mark.budget(180), mark.needs("shellcheck", "go")]),
+    stage("sources", "scripts/check.sh fmt deny mutants", marks=[mark.budget(60), mark.needs("cargo-deny")]),
+    stage("clippy", "scripts/check.sh clippy clippy-simulation", marks=[mark.budget(420)]),
+]
+
+
+@mark.build
+@mark.parametrize("line", SOURCES)
+def test_sources(line):
+    shell(line)
+
+
+@mark.stage("build")
+@mark.build
+@mark.budget(660)
+def test_debug_build(binary):
+    shell("", binary, "--version")
+
+
+@mark.stage("tests", only=("", "testing:: leader:: public_paths"))
+@mark.needs("jq", "openssl")
+@mark.budget(840)
+def test_the_readmes_test_command(size):
+    shell(f"cargo test --locked --lib --test wire -- {size.only}")
+
+
+@mark.stage("clients-short", case=("", "txn_commit"))
+@mark.needs("java", "go")
+@mark.budget(150)
+@mark.xdist_group("clients")
+def test_three_clients(binary, size):
+    suites = "java/kafka-clients python/confluent-kafka go/franz-go"
+    shell(f"compat-tests/run.sh {suites}", KATOMIC_BIN=binary, KAFKA_CLIENTS="4.4", CASE=size.case)
+
+
+@mark.stage("tutorial")
+@mark.budget(60)
+def test_the_tutorial_with_its_python_client():
+    tools.python()
+    shell("cargo test --locked --test wire docs::tutorial", TUTORIAL_NEEDS_PYTHON=1)
+
+
+@mark.stage("faults-short", seconds=(30, 10), seed=os.getenv("CRASH_SEED", "1"))
+@mark.needs("java")
+@mark.budget(120)
+@mark.xdist_group("faults")
+def test_faults(binary, size):
+    shell(f"scripts/faults.sh --seconds {size.seconds} --seed {size.seed} --patience 120", KATOMIC_BIN=binary)
