@@ -153,7 +153,9 @@ def rules():
             if rule["health"] != "ok":
                 check(rule["name"], f"{rule['health']} {rule.get('lastError', '')}")
                 continue
-            found_or_empty(rule["name"], prometheus.series(re.sub(r" (==|!=|<=|>=|<|>) [\d.e+]+", "", rule["query"])))
+            # A comparison with the series' own earlier value is a threshold too.
+            thresholds = r" (==|!=|<=|>=|<|>) [\d.e+]+| unless (\w+) == \2 offset \w+"
+            found_or_empty(rule["name"], prometheus.series(re.sub(thresholds, "", rule["query"])))
 
 
 def firing(wanted):
