@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use zeroize::Zeroizing;
 
 use super::AdminState;
 use super::cluster::refused;
 use super::listener::Peer;
-use crate::config::security::{Mechanism, Secret};
+use crate::config::security::Mechanism;
 use crate::log::Log;
+use crate::sasl::basic::{self, Password, Passwords};
 use crate::sasl::{self, scram};
 use crate::state::security::rules::Rules;
 use crate::tls::Tls;
@@ -23,7 +23,6 @@ use crate::types::acl::USER_PREFIX;
 const ALWAYS_OPEN: [&str; 4] = ["/metrics", "/public_metrics", "/v1/status/ready", "/v1/status/live"];
 /// The paths that an operator needs while there is no leader. Only for them does a node go by outdated users.
 const FOR_OUTAGES: [&str; 2] = ["/v1/cluster/status", "/v1/cluster/health_overview"];
-const FAILURE_DELAY: Duration = Duration::from_millis(100);
 /// How long a request waits for this node to catch up.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
 const CURRENT_POLL: Duration = Duration::from_millis(20);
@@ -38,8 +37,7 @@ pub(crate) struct AdminSecurity {
     pub mechanisms: Vec<Mechanism>,
     /// Whether its settings name any of those.
     pub are_mechanisms_fixed: bool,
-    /// The users of its JAAS configurations.
-    pub plain_users: Vec<(String, Secret)>,
+    pub passwords: Arc<Passwords>,
     /// Every Kafka client has a certificate that this port takes.
     pub takes_clients: bool,
     /// `katomic.admin.users.open`.
@@ -48,24 +46,17 @@ pub(crate) struct AdminSecurity {
     pub expects_first_user: bool,
 }
 
-type Password = (String, Zeroizing<Vec<u8>>);
-
 /// The client of one request. Handlers find it among the request's extensions.
 #[derive(Clone)]
 pub(super) struct Visitor {
     pub settings: Arc<AdminSecurity>,
     log: Option<Log>,
     peer: Peer,
-    password: Option<Password>,
-}
-
-/// Returns the user name and the password of an `Authorization` header.
-fn basic(headers: &HeaderMap) -> Option<Password> {
-    sasl::parse_basic(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
+    password: Option<(String, Password)>,
 }
 
 fn unauthorized(why: &str) -> Response {
-    let challenge = [(header::WWW_AUTHENTICATE, r#"Basic realm="Katomic", charset="UTF-8""#)];
+    let challenge = [(header::WWW_AUTHENTICATE, basic::CHALLENGE)];
     (challenge, refused(StatusCode::UNAUTHORIZED, why)).into_response()
 }
 
@@ -99,7 +90,7 @@ impl Visitor {
     /// Returns whether a superuser of these rules has a password.
     pub fn has_superuser_password(&self, rules: &Rules) -> bool {
         rules.super_users.iter().filter_map(|principal| principal.strip_prefix(USER_PREFIX)).any(|name| {
-            self.settings.plain_users.iter().any(|(listed, _)| listed == name)
+            self.settings.passwords.is_listed(name)
                 || self.log.iter().any(|log| log.read(|machine| machine.security().users.contains_key(name)))
         })
     }
@@ -120,17 +111,19 @@ impl Visitor {
             }
             None => return Some(unauthorized("this needs the name and the password of a superuser")),
         };
-        let mut listed = self.settings.plain_users.iter();
-        let is_listed = listed.any(|(name, listed)| *name == user && sasl::is_listed_password(listed, &password));
-        let stored = self.log.as_ref().and_then(|log| log.read(|it| it.security().users.get(&user).cloned()));
-        let verify = move || scram::is_password(stored.as_ref().map(|user| &user.credentials), &password);
-        match is_listed || sasl::offload(verify).await == Some(true) {
+        let stored = |log: &Log| log.read(|machine| Some(machine.security().users.get(&user)?.credentials.clone()));
+        match self.settings.passwords.accepts(&user, password, self.log.as_ref().and_then(stored)).await {
             true if rules.super_users.contains(&format!("{USER_PREFIX}{user}")) => None,
             _ if !is_current => Some(outdated()),
             true => forbidden("the user is not in super.users"),
             false => {
-                sasl::report_failure("HTTP Basic", &user, &self.peer.address.ip().to_string(), scram::WRONG_PASSWORD);
-                tokio::time::sleep(FAILURE_DELAY).await;
+                sasl::report_failure(
+                    basic::MECHANISM,
+                    &user,
+                    &self.peer.address.ip().to_string(),
+                    scram::WRONG_PASSWORD,
+                );
+                tokio::time::sleep(basic::FAILURE_DELAY).await;
                 Some(unauthorized(scram::WRONG_PASSWORD))
             }
         }
@@ -166,7 +159,8 @@ pub(super) async fn require_login(
     next: Next,
 ) -> Response {
     let log = state.rooms.get().map(|modules| modules.log.clone());
-    let visitor = Visitor { settings, log, peer, password: basic(request.headers()) };
+    let password = request.headers().get(header::AUTHORIZATION).and_then(|value| basic::parse(value.to_str().ok()?));
+    let visitor = Visitor { settings, log, peer, password };
     let (path, is_read) = (request.uri().path().to_owned(), request.method().is_safe());
     if let Some(refusal) = visitor.refusal(&path, is_read).await {
         return refusal;

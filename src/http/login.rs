@@ -1,39 +1,25 @@
 //! Finds the principal of a request: by a password (Basic), a token (Bearer) or the connection's certificate.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use hyper::header::{AUTHORIZATION, ORIGIN, WWW_AUTHENTICATE};
 use hyper::{HeaderMap, StatusCode};
-use parking_lot::Mutex;
 
 use super::reply::Failure;
 use crate::api::Api;
-use crate::config::security::{ListenerSettings, Secret};
+use crate::config::security::ListenerSettings;
+use crate::sasl::basic::{self, Passwords};
 use crate::sasl::oauth::{TokenError, Validator};
 use crate::sasl::{self, scram};
-use crate::state::security::User;
 use crate::types::acl::{ANONYMOUS, SECOND_NAME, USER_PREFIX};
-
-/// How long a verified password needs no second check. That takes milliseconds, by design.
-const REMEMBERED_FOR: Duration = Duration::from_secs(60);
-/// The number of remembered passwords at which the outdated ones are dropped.
-const REMEMBERED_MAX: usize = 10_000;
-/// How long a failed login waits for its response, which slows down guessing.
-const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// The logins of one listener.
 pub(crate) struct Logins {
     is_required: bool,
     /// It needs none when logins are turned on for the cluster at run time.
     is_exempt: bool,
-    /// The users of a JAAS configuration.
-    listed: BTreeMap<String, Secret>,
+    passwords: Passwords,
     tokens: Option<Arc<Validator>>,
-    /// By user: the keyed hash of a verified password, the stored user that it fitted, and when.
-    verified: Mutex<BTreeMap<String, (blake3::Hash, User, Instant)>>,
-    hash_key: [u8; 32],
 }
 
 impl Logins {
@@ -43,10 +29,8 @@ impl Logins {
         Ok(Self {
             is_required: settings.sasl.is_some(),
             is_exempt: settings.is_exempt,
-            listed: sasl.plain_users,
+            passwords: Passwords::new(sasl.plain_users.into_iter().collect()),
             tokens: sasl.oauth.map(Validator::new).transpose()?.map(Arc::new),
-            verified: Mutex::default(),
-            hash_key: blake3::hash(scram::nonce().as_bytes()).into(),
         })
     }
 
@@ -74,10 +58,11 @@ impl Logins {
         }
         let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let token = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let (mechanism, user, verdict) = match (sasl::parse_basic(header), token.zip(self.tokens.as_ref())) {
+        let (mechanism, user, verdict) = match (basic::parse(header), token.zip(self.tokens.as_ref())) {
             (Some((user, password)), _) => {
-                let is_right = self.is_password(api, &user, password).await;
-                ("HTTP Basic", user, is_right.then_some(()).ok_or(scram::WRONG_PASSWORD))
+                let stored = api.log.read(|machine| Some(machine.security().users.get(&user)?.credentials.clone()));
+                let is_right = self.passwords.accepts(&user, password, stored).await;
+                (basic::MECHANISM, user, is_right.then_some(()).ok_or(scram::WRONG_PASSWORD))
             }
             (None, Some(((_, token), tokens))) => {
                 match tokens.validate(format!("n,,\x01auth=Bearer {}\x01\x01", token.trim()).as_bytes()).await {
@@ -94,36 +79,13 @@ impl Logins {
             return Ok(format!("{USER_PREFIX}{user}").into());
         };
         sasl::report_failure(mechanism, &user, host, reason);
-        tokio::time::sleep(FAILURE_DELAY).await;
+        tokio::time::sleep(basic::FAILURE_DELAY).await;
         Err(self.unauthorized("invalid credentials"))
     }
 
     fn unauthorized(&self, message: &str) -> Failure {
         let failure = Failure::new(StatusCode::UNAUTHORIZED, "SASL_AUTHENTICATION_FAILED", message)
-            .with_header(WWW_AUTHENTICATE, r#"Basic realm="Katomic", charset="UTF-8""#);
+            .with_header(WWW_AUTHENTICATE, basic::CHALLENGE);
         if self.tokens.is_some() { failure.with_header(WWW_AUTHENTICATE, r#"Bearer realm="Katomic""#) } else { failure }
-    }
-
-    async fn is_password(&self, api: &Api, name: &str, password: zeroize::Zeroizing<Vec<u8>>) -> bool {
-        if self.listed.get(name).is_some_and(|listed| sasl::is_listed_password(listed, &password)) {
-            return true;
-        }
-        let stored = api.log.read(|machine| machine.security().users.get(name).cloned());
-        let hash = blake3::keyed_hash(&self.hash_key, &password);
-        let fits = |(known, user, at): &(blake3::Hash, User, Instant)| {
-            *known == hash && Some(user) == stored.as_ref() && at.elapsed() < REMEMBERED_FOR
-        };
-        if self.verified.lock().get(name).is_some_and(fits) {
-            return true;
-        }
-        let verify =
-            move || scram::is_password(stored.as_ref().map(|user| &user.credentials), &password).then_some(stored);
-        let Some(user) = sasl::offload(verify).await.flatten().flatten() else { return false };
-        let mut verified = self.verified.lock();
-        if verified.len() >= REMEMBERED_MAX {
-            verified.retain(|_, (.., at)| at.elapsed() < REMEMBERED_FOR);
-        }
-        verified.insert(name.to_owned(), (hash, user, Instant::now()));
-        true
     }
 }

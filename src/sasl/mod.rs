@@ -3,13 +3,12 @@
 //!
 //! Errors are reasons for the server's log, and never contain a secret. Clients are all told the same.
 
+pub(crate) mod basic;
 pub(crate) mod oauth;
 pub(crate) mod scram;
 #[cfg(test)]
 mod tests;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use metrics::{counter, describe_counter};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
@@ -32,14 +31,6 @@ pub(crate) fn parse_plain(message: &[u8]) -> Result<(String, Zeroizing<Vec<u8>>)
     }
     let user = std::str::from_utf8(user).map_err(|_| "the user name is not UTF-8")?;
     Ok((user.to_owned(), Zeroizing::new(password.to_vec())))
-}
-
-/// Parses the `Authorization` header of HTTP Basic (RFC 7617) into a user name and a password.
-pub(crate) fn parse_basic(header: &str) -> Option<(String, Zeroizing<Vec<u8>>)> {
-    let (scheme, encoded) = header.split_once(' ')?;
-    let decoded = Zeroizing::new(BASE64.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?);
-    let colon = decoded.iter().position(|byte| *byte == b':')?;
-    Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, Zeroizing::new(decoded[colon + 1..].to_vec())))
 }
 
 /// Returns whether a password is that of a JAAS configuration, in a time that does not depend on how much matches.

@@ -16,6 +16,7 @@ use crate::config::address::Address;
 use crate::config::security::{SaslSettings, Security, TlsSettings};
 use crate::http;
 use crate::log::Log;
+use crate::sasl::basic::Passwords;
 use crate::sasl::scram;
 use crate::state::security::rules::Rules;
 use crate::state::security::{NAME_BYTES_MAX, SecurityChange, UserChange};
@@ -102,7 +103,7 @@ impl Opened {
             own: own.clone(),
             mechanisms: with_sasl().flat_map(|sasl| sasl.mechanisms.clone()).collect(),
             are_mechanisms_fixed: with_sasl().any(|sasl| !sasl.has_default_mechanisms),
-            plain_users: with_sasl().flat_map(|sasl| sasl.plain_users.clone()).collect(),
+            passwords: Arc::new(Passwords::new(with_sasl().flat_map(|sasl| sasl.plain_users.clone()).collect())),
             takes_clients: settings.admin_takes_clients,
             are_users_open: settings.are_users_open,
             expects_first_user,
