@@ -1,17 +1,16 @@
 //! The limits on new connections: `max.connections.per.ip` and `max.connection.creation.rate`.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use dashmap::DashMap;
 use tokio::time::Instant;
 
 /// After a quiet time, the connections of this long are accepted at once.
 const BURST: Duration = Duration::from_secs(1);
 
-type Counts = Arc<Mutex<HashMap<IpAddr, u64>>>;
+type Counts = Arc<DashMap<IpAddr, u64>>;
 
 /// Decides which connections are accepted, and when.
 #[derive(Debug, Default)]
@@ -30,10 +29,10 @@ pub struct Slot(Option<(Counts, IpAddr)>);
 impl Drop for Slot {
     fn drop(&mut self) {
         let Some((open, address)) = &self.0 else { return };
-        let mut open = open.lock();
-        if let Some(count) = open.remove(address).filter(|count| *count > 1) {
-            open.insert(*address, count - 1);
-        }
+        open.remove_if_mut(address, |_, count| {
+            *count -= 1;
+            *count == 0
+        });
     }
 }
 
@@ -54,8 +53,7 @@ impl Admission {
     pub fn admit(&mut self, address: IpAddr) -> Option<Slot> {
         let mut slot = Slot(None);
         if let Some(max) = self.per_address_max {
-            let mut open = self.open.lock();
-            let count = open.entry(address).or_default();
+            let mut count = self.open.entry(address).or_default();
             *count = Some(*count + 1).filter(|count| *count <= max)?;
             slot.0 = Some((self.open.clone(), address));
         }
@@ -77,7 +75,7 @@ mod tests {
         slots.pop();
         assert!(admission.admit(one).is_some());
         slots.clear();
-        assert!(admission.open.lock().is_empty());
+        assert!(admission.open.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

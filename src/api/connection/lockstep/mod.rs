@@ -17,10 +17,10 @@ mod rounds;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dashmap::DashMap;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ use crate::types::{Offset, TopicPartition};
 use rounds::Rounds;
 
 /// The clients that fetch from this node. Each connection adds at most one.
-type Clients = Mutex<HashMap<Client, Fetching>>;
+type Clients = DashMap<Client, Fetching>;
 
 #[derive(Debug, Default)]
 struct Fetching {
@@ -66,20 +66,18 @@ struct Registration {
 
 impl Registration {
     fn new(clients: &Arc<Clients>, client: Client) -> Self {
-        clients.lock().entry(client.clone()).or_default().connections += 1;
+        clients.entry(client.clone()).or_default().connections += 1;
         Self { clients: Arc::clone(clients), client }
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut clients = self.clients.lock();
-        let Some(fetching) = clients.get_mut(&self.client) else { return };
-        fetching.connections -= 1;
-        fetching.rounds = Rounds::default();
-        if fetching.connections == 0 {
-            clients.remove(&self.client);
-        }
+        self.clients.remove_if_mut(&self.client, |_, fetching| {
+            fetching.connections -= 1;
+            fetching.rounds = Rounds::default();
+            fetching.connections == 0
+        });
     }
 }
 
@@ -108,8 +106,7 @@ impl Lockstep {
         let mut own = self.own.lock();
         own.fetches_as.take_if(|registration| !registration.client.is(caller));
         let registration = own.fetches_as.get_or_insert_with(|| Registration::new(&self.clients, Client::of(caller)));
-        let mut clients = self.clients.lock();
-        let alone = clients.get_mut(&registration.client).filter(|fetching| fetching.connections == 1)?;
+        let mut alone = self.clients.get_mut(&registration.client).filter(|fetching| fetching.connections == 1)?;
         let hold = alone.rounds.on_fetch(&fetch.partitions, now.into())?.min(fetch.wait_max);
         (hold > Duration::ZERO).then(|| {
             let (release, released) = oneshot::channel();
@@ -166,8 +163,8 @@ impl Lockstep {
     }
 
     fn with(&self, client: &Client, change: impl FnOnce(&mut Fetching)) {
-        if let Some(fetching) = self.clients.lock().get_mut(client) {
-            change(fetching);
+        if let Some(mut fetching) = self.clients.get_mut(client) {
+            change(&mut fetching);
         }
     }
 }

@@ -247,8 +247,8 @@ fn lockstep_state_is_bounded_per_connection_and_freed_on_close() {
     for name in ["a", "b", "c"] {
         worker.caller.client_id = name.into();
         worker.round(IN_LOCKSTEP);
-        assert_eq!(node.clients.lock().len(), 1);
+        assert_eq!(node.clients.len(), 1);
     }
     drop(worker);
-    assert!(node.clients.lock().is_empty());
+    assert!(node.clients.is_empty());
 }
