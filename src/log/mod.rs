@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use crate::disk::Disk;
 use crate::leader::request::{Caller, Client, MemberRef, Request, Response};
 use crate::leader::{GroupCounts, Leader, LeaderStats};
+use crate::os::tasks::SpawnBoxed;
 use crate::os::{Runtime, net, spawn_blocking};
 use crate::segments::{Checkpoint, Segments};
 use crate::state::Machine;
@@ -136,8 +137,13 @@ impl Log {
         let node = Self::open_on(RaftRuntime(Some(runtime)), listener, options, disk, segments, checkpoint, wake)?;
         node.peers.set_admits(admits);
         if let Some(runtime) = &node.runtime.0 {
-            runtime.spawn(cluster::second_cluster::watch(node.peers.clone(), watched.0, watched.1, node.fatal.clone()));
-            runtime.spawn(cluster::second_cluster::watch_seeds(node.peers.clone(), node.fatal.clone()));
+            runtime.spawn_boxed(cluster::second_cluster::watch(
+                node.peers.clone(),
+                watched.0,
+                watched.1,
+                node.fatal.clone(),
+            ));
+            runtime.spawn_boxed(cluster::second_cluster::watch_seeds(node.peers.clone(), node.fatal.clone()));
         }
         if let Some(archive) = &*node.archive.lock() {
             archive.start(&node.membership, &node.replica, &node.store, &node.checkpoints);

@@ -36,6 +36,7 @@ use crate::config::limits::{RAFT_CHANNEL, RAFT_PAYLOAD_ENTRIES_MAX};
 use crate::disk::{Disk, run_first};
 use crate::log::raft::replica::Replica;
 use crate::os::net::{self, TcpListener};
+use crate::os::tasks::{SpawnBoxed, spawn_boxed};
 use crate::os::{self, Runtime, mpsc};
 use crate::segments::{EntryPlace, Locate};
 use crate::types::Term;
@@ -114,7 +115,7 @@ pub fn on<T: Send + 'static>(
     future: impl Future<Output = Result<T, LogError>> + Send + 'static,
 ) -> Result<T, LogError> {
     let (sender, ended) = mpsc::channel();
-    runtime.spawn(async move {
+    runtime.spawn_boxed(async move {
         let _ = sender.send(future.await);
     });
     ended.recv().unwrap_or_else(|_| Err(LogError::Raft("it panicked".to_owned())))
@@ -217,14 +218,14 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         Raft::new(id, Arc::new(config), network, parts.store.clone(), machine).await.map_err(|error| failed(&error))?;
     parts.sequencer.start(raft.clone(), tokio::runtime::Handle::current());
     let sole_member = parts.store.sole_member().clone();
-    tokio::spawn(follow_leadership(raft.clone(), parts.sequencer.clone(), sole_member, parts.fatal.clone()));
-    tokio::spawn(parts.sequencer.clone().run_timer());
+    spawn_boxed(follow_leadership(raft.clone(), parts.sequencer.clone(), sole_member, parts.fatal.clone()));
+    spawn_boxed(parts.sequencer.clone().run_timer());
     if listener.is_some() {
         // As one of Raft's tasks, it runs on the thread that has synced.
         TypeConfig::spawn(parts.sequencer.clone().follow_syncs(parts.store.durable()));
     }
-    tokio::spawn(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
-    tokio::spawn(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
+    spawn_boxed(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
+    spawn_boxed(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
     let local = Local {
         raft: raft.clone(),
         store: parts.store.clone(),
@@ -236,15 +237,15 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let (giver, store) = (parts.peers.catch_up().giver().clone(), parts.store.clone());
     let (raft_of_keeper, peers) = (raft.clone(), parts.peers.clone());
     let keeper = CheckpointScheduler { raft: raft_of_keeper, store: parts.store, checkpoints, segments, peers, times };
-    tokio::spawn(keeper.run(parts.fatal));
-    tokio::spawn(giver.run(parts.sequencer, store));
+    spawn_boxed(keeper.run(parts.fatal));
+    spawn_boxed(giver.run(parts.sequencer, store));
     parts.peers.start(raft.clone());
     // A round trip through Raft's core, after which its metrics name the members.
     let is_initialized = raft.is_initialized().await.map_err(|error| failed(&error))?;
     CrossCheck::start(&parts.peers, local);
-    tokio::spawn(super::peers::repair::run(parts.peers.clone()));
+    spawn_boxed(super::peers::repair::run(parts.peers.clone()));
     if let Some(listener) = listener {
-        tokio::spawn(server::serve(listener, parts.peers.clone()));
+        spawn_boxed(server::serve(listener, parts.peers.clone()));
     }
     if is_initialized {
         second_cluster::check_seeds(&parts.peers).await?;
@@ -306,8 +307,8 @@ pub fn looks(
     sequencer: &Arc<Sequencer>,
     (retention_every, compaction_every): (Duration, Duration),
 ) {
-    runtime.spawn(retention::run(replica.clone(), sequencer.clone(), retention_every));
-    runtime.spawn(compaction::run(replica.clone(), sequencer.clone(), compaction_every));
+    runtime.spawn_boxed(retention::run(replica.clone(), sequencer.clone(), retention_every));
+    runtime.spawn_boxed(compaction::run(replica.clone(), sequencer.clone(), compaction_every));
 }
 
 /// Creates the membership component and starts its background tasks.
@@ -323,9 +324,9 @@ pub fn membership(
     let (one, caught_up) = (tokio::sync::Mutex::new(()), tokio::sync::watch::Sender::new(false));
     let membership = Arc::new(Membership { raft: raft.clone(), peers: peers.clone(), transfer, one, caught_up });
     peers.set_cluster_handler(&membership);
-    runtime.spawn(membership.clone().run());
-    runtime.spawn(membership.clone().raise_feature_level());
-    runtime.spawn(membership.clone().catch_up(replica.segments().clone()));
-    runtime.spawn(membership.clone().keep_in_touch(fatal.clone()));
+    runtime.spawn_boxed(membership.clone().run());
+    runtime.spawn_boxed(membership.clone().raise_feature_level());
+    runtime.spawn_boxed(membership.clone().catch_up(replica.segments().clone()));
+    runtime.spawn_boxed(membership.clone().keep_in_touch(fatal.clone()));
     membership
 }

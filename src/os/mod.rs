@@ -7,6 +7,7 @@
 mod real;
 #[cfg(feature = "simulation")]
 pub mod simulated;
+pub(crate) mod tasks;
 
 #[cfg(not(feature = "simulation"))]
 pub(crate) use real::*;

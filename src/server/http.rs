@@ -11,6 +11,7 @@ use crate::api::Api;
 use crate::config::Config;
 use crate::config::security::http::REGISTRY;
 use crate::http::{Registry, Views};
+use crate::os::tasks::SpawnBoxed;
 
 /// The name of the threads.
 pub(super) const HTTP_THREAD: &str = "http";
@@ -48,7 +49,7 @@ impl Http {
         let has_registry = sockets.iter().any(|(_, listener)| listener.service == REGISTRY);
         let registry = has_registry.then(|| Registry::start(views).map(Arc::new)).transpose()?;
         let runtime = Builder::new_multi_thread().worker_threads(2).thread_name(HTTP_THREAD).enable_all().build()?;
-        let task = runtime.spawn(crate::http::serve(sockets, http.api.clone(), registry, stop));
+        let task = runtime.spawn_boxed(crate::http::serve(sockets, http.api.clone(), registry, stop));
         http.running = Some((runtime, task));
         Ok(http)
     }

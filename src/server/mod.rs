@@ -44,6 +44,7 @@ use crate::disk::{DirLock, Disk, RealDisk, create_synced, lock_dir, raise_open_f
 use crate::log::options::{Forming, Transport};
 use crate::log::{Log, LogError, LogOptions, Member};
 use crate::net::{Admission, NetSettings, Sources};
+use crate::os::tasks::{SpawnBoxed, spawn_boxed};
 use crate::read::Reader;
 use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
@@ -232,7 +233,7 @@ async fn start_admin(
     let state = AdminState { rooms, metrics, reload, connections, topics_page };
     let (socket, of_admin) =
         (listen("admin", &config.admin_addr).await?.into_std()?, (security.admin.clone(), schemas));
-    Ok(runtime.spawn(async move {
+    Ok(runtime.spawn_boxed(async move {
         crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
     }))
 }
@@ -248,7 +249,7 @@ fn secure(
         security::restrict(data_dir);
     }
     upkeep::recall_subjects(&security.peers, data_dir)?;
-    tokio::spawn(security.clone().keep_refreshing());
+    spawn_boxed(security.clone().keep_refreshing());
     let refreshed = security.clone();
     let read = move || {
         refreshed.refresh();
@@ -267,7 +268,7 @@ async fn serve_clients(
     stopping: watch::Receiver<bool>,
 ) -> Result<(), ServerError> {
     let settings = NetSettings { tracer: tracer(api.log.status().node_id), ..net_settings(&config.settings) };
-    let first_user = tokio::spawn(security.clone().create_first_user(api.log.clone()));
+    let first_user = spawn_boxed(security.clone().create_first_user(api.log.clone()));
     let introduced = async {
         api.log.introduced().await;
         let _ = tokio::time::timeout(FIRST_USER_WITHIN, first_user).await;
@@ -278,14 +279,14 @@ async fn serve_clients(
     crate::net::hold(&sockets, ready).await;
     // A new node knows the cluster's state only now.
     security.protections.check(&api.log).map_err(std::io::Error::other)?;
-    tokio::spawn(security.protections.clone().record(api.log.clone()));
+    spawn_boxed(security.protections.clone().record(api.log.clone()));
     of_http.get_or_init(|| api.clone());
     crate::link::start(api.clone(), security.settings.link.clone(), stopping.clone())?;
     if config.is_redpanda_start {
-        tokio::spawn(readiness::announce(api.log.clone()));
+        spawn_boxed(readiness::announce(api.log.clone()));
     }
-    tokio::spawn(upkeep::follow_logins(security.clone(), config.clone(), api.log.clone(), config.data_dir.clone()));
-    tokio::spawn(upkeep::record_subjects(security.peers.clone(), api.log.clone(), config.data_dir.clone()));
+    spawn_boxed(upkeep::follow_logins(security.clone(), config.clone(), api.log.clone(), config.data_dir.clone()));
+    spawn_boxed(upkeep::record_subjects(security.peers.clone(), api.log.clone(), config.data_dir.clone()));
     let served = config.listeners.iter().zip(&security.settings.listeners).zip(&security.listeners);
     let served = served.map(|((listener, own), (tls, sasl))| {
         (api.on_listener(&listener.name).with_login(sasl.clone(), own.sasl.is_some()), tls.clone())

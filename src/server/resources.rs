@@ -8,6 +8,7 @@ use tokio::sync::Semaphore;
 use crate::admin::metrics::process::memory_limit;
 use crate::config::limits::REQUEST_BYTES_MAX;
 use crate::config::settings::{Settings, bytes};
+use crate::os::tasks::spawn_boxed;
 use crate::read::Reader;
 use crate::segments::Segments;
 
@@ -37,7 +38,7 @@ pub(super) fn fit_memory(segments: Segments, reader: Reader, settings: &Settings
         (bytes(settings.segment_unwritten_bytes_max), bytes(settings.queued_max_request_bytes));
     let budget = Arc::new(Semaphore::new(requests_max));
     let (own, mut permits, mut current) = (budget.clone(), requests_max, (unwritten_max, requests_max));
-    tokio::spawn(async move {
+    spawn_boxed(async move {
         while let Some(limit) = memory_limit().and_then(|limit| usize::try_from(limit).ok()) {
             let (unwritten, requests) =
                 (unwritten_max.min(limit / 8), requests_max.min(REQUEST_BYTES_MAX.max(limit / 5)));

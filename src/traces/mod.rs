@@ -25,6 +25,7 @@ use uuid::Uuid;
 use crate::config::limits::TRACES_QUEUED_MAX;
 use crate::config::traces::{ExportSettings, TraceSettings};
 use crate::os::Instant;
+use crate::os::tasks::spawn_boxed;
 pub(crate) use collector::describe_metrics;
 
 // The names of earlier releases.
@@ -183,7 +184,7 @@ impl Tracer {
     pub(crate) fn start_with(settings: TraceSettings, export: ExportSettings, node_id: u64) -> Self {
         let (queue, queued) = mpsc::channel(TRACES_QUEUED_MAX);
         let share = settings.share;
-        tokio::spawn(collector::send(settings, export, node_id, queued));
+        spawn_boxed(collector::send(settings, export, node_id, queued));
         let dropped = QueueFull(counter!("katomic_traces_dropped_total", "reason" => "queue_full"));
         Self { share, random_state: AtomicU64::new(Uuid::new_v4().as_u64_pair().0), queue, dropped }
     }

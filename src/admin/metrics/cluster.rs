@@ -20,7 +20,7 @@ pub(super) fn describe() {
     describe_gauge!("katomic_dedupe_keys", "Keys that deduplicated topics remember");
     describe_counter!(
         "katomic_dedupe_forgotten_early_total",
-        "Deduplication keys evicted before the end of their window because of the key limit"
+        "Deduplication keys forgotten before the end of their window because of the key limit"
     );
 }
 

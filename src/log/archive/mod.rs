@@ -35,6 +35,7 @@ use super::raft::replica::Replica;
 use super::sequencer::{Handling, Raft, Sequencer};
 use crate::disk::Disk;
 use crate::leader::request::{Caller, Request, Response};
+use crate::os::tasks::SpawnBoxed;
 use crate::os::{self, Instant, Runtime};
 use crate::segments::{SegmentError, Segments};
 use crate::state::archive::{Archive, ArchiveChange};
@@ -224,14 +225,14 @@ impl ArchiveRuntime {
             audits: audit::Audits::default(),
             peers: cluster.peers.clone(),
         });
-        runtime.spawn(members::announce(archiver.clone(), self.folder.clone()));
-        runtime.spawn(fetch::run(archiver.clone()));
-        runtime.spawn(evict::protect_during_upgrade(archiver.clone(), cluster.caught_up.subscribe()));
-        runtime.spawn(tenure::run(archiver.clone()));
+        runtime.spawn_boxed(members::announce(archiver.clone(), self.folder.clone()));
+        runtime.spawn_boxed(fetch::run(archiver.clone()));
+        runtime.spawn_boxed(evict::protect_during_upgrade(archiver.clone(), cluster.caught_up.subscribe()));
+        runtime.spawn_boxed(tenure::run(archiver.clone()));
         if is_tiering {
-            runtime.spawn(evict::run(archiver.clone()));
+            runtime.spawn_boxed(evict::run(archiver.clone()));
         }
-        runtime.spawn(status::run(archiver));
+        runtime.spawn_boxed(status::run(archiver));
     }
 }
 

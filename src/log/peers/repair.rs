@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use super::link::Link;
 use super::message::{Answer, Class, ClusterStatus, PeerRequest};
 use super::{ANSWER_WITHIN, Peers};
+use crate::os::tasks::SpawnBoxed;
 use crate::os::{mpsc, spawn_blocking};
 use crate::segments::{RepairRequest, Replicas};
 use crate::types::checksum::crc32c;
@@ -74,7 +75,7 @@ impl PeerReplicas {
         future: impl Future<Output = io::Result<T>> + Send + 'static,
     ) -> io::Result<T> {
         let (sender, result) = mpsc::channel();
-        self.runtime.spawn(async move { drop(sender.send(future.await)) });
+        self.runtime.spawn_boxed(async move { drop(sender.send(future.await)) });
         result.recv().unwrap_or_else(|_| Err(io::Error::other("this node is stopping")))
     }
 

@@ -24,6 +24,7 @@ use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_
 use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, keep_alive};
+use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
 use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
 use crate::types::Term;
@@ -57,7 +58,7 @@ pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
             continue;
         };
         let peers = peers.clone();
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let _permit = permit;
             if let Err(error) = connection(stream, &address, &peers).await {
                 tracing::debug!(%address, %error, "a peer's connection ended");

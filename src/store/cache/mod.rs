@@ -27,6 +27,7 @@ use super::bundle::{Block, block_numbers};
 use super::{Store, StoreError};
 use crate::disk::{Disk, File};
 use crate::os;
+use crate::os::tasks::SpawnBoxed;
 use promise::{Promise, Resolver};
 use stored::StoredBlocks;
 
@@ -134,7 +135,7 @@ impl Cache {
             let (content, resolver) = Promise::new();
             downloads.insert(block.clone(), Download { content, is_read: false });
             drop(downloads);
-            self.0.runtime.spawn(self.clone().download(block, resolver));
+            self.0.runtime.spawn_boxed(self.clone().download(block, resolver));
         }
     }
 
@@ -152,7 +153,7 @@ impl Cache {
     pub fn has_objects(&self, folder: &'static str) -> io::Result<bool> {
         let ((answer, resolver), store) = (Promise::new(), self.0.store.clone());
         let ask = async move { resolver.resolve(store.list(folder).await.map(|objects| !objects.is_empty())) };
-        let _task = super::Task(self.0.runtime.spawn(ask));
+        let _task = super::Task(self.0.runtime.spawn_boxed(ask));
         self.wait(folder, &answer)
     }
 
@@ -204,7 +205,7 @@ impl Cache {
             let (content, resolver) = Promise::new();
             downloads.insert(block.clone(), Download { content: content.clone(), is_read: true });
             drop(downloads);
-            self.0.runtime.spawn(self.clone().download(block.clone(), resolver));
+            self.0.runtime.spawn_boxed(self.clone().download(block.clone(), resolver));
             counter!("katomic_store_cache_misses_total").increment(1);
             return Ok(content);
         };

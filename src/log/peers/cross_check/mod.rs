@@ -32,6 +32,7 @@ use crate::log::raft::log_store::LogStore;
 use crate::log::raft::replica::Replica;
 use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
+use crate::os::tasks::spawn_boxed;
 use crate::types::Now;
 pub use report::Report;
 use report::{Verdict, compare};
@@ -104,7 +105,7 @@ impl CrossCheck {
     pub fn start(peers: &Arc<Peers>, local: Local) {
         let (peers, mut links) = (peers.clone(), BTreeMap::new());
         peers.cross_check().local.get_or_init(|| local);
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let check = peers.cross_check();
             while let Some(local) = check.local.get().filter(|local| local.fatal.error().is_none()) {
                 check.round(&peers, local, &mut links).await;
