@@ -1,7 +1,12 @@
 //! Routes each request to its handler, and each proposal result to the requests waiting for it.
 
+use super::groups::offset_fetch::Fetching;
+use super::groups::offsets::{Fetches, offset_commit_applied};
 use super::proposals::Purpose;
-use super::request::{Caller, JoinGroup, MemberRef, Request, Response, Token};
+use super::request::{
+    Caller, ConsumerGroupHeartbeat, JoinGroup, MemberRef, OffsetCommit, OffsetFetch, Request, Response, Token,
+};
+use super::transactions::init_producer_id::init_idempotent;
 use super::{EventContext, Leader, Ticket};
 use crate::config::limits;
 use crate::state::command::{Command, Outcome};
@@ -12,14 +17,16 @@ impl Leader {
     pub(super) fn dispatch(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         if self.proposals.len() >= limits::PROPOSALS_IN_FLIGHT_MAX && request.may_propose() {
             return match request {
-                Request::Produce(produce) => self.produce_later(cx, token, &produce),
+                Request::Produce(produce) => self.produces.produce_later(cx, token, &produce),
                 _ => cx.reply(token, Response::Refused(Refusal::Overloaded)),
             };
         }
         match request {
-            Request::Produce(produce) if produce.transactional_id.is_none() => self.produce(cx, caller, token, produce),
+            Request::Produce(produce) if produce.transactional_id.is_none() => {
+                self.produce_handler().produce(cx, caller, token, produce)
+            }
             Request::InitProducerId(init) if init.transactional_id.is_none() => {
-                self.init_idempotent(cx, token, &init);
+                init_idempotent(cx, &mut self.proposals, token, &init);
             }
             Request::Produce(_)
             | Request::InitProducerId(_)
@@ -27,7 +34,7 @@ impl Leader {
             | Request::AddOffsetsToTxn(_)
             | Request::TxnOffsetCommit(_)
             | Request::AbortDenied(..)
-            | Request::EndTxn(_) => self.transactional(cx, caller, token, request),
+            | Request::EndTxn(_) => self.route_transactional(cx, caller, token, request),
             Request::JoinGroup(JoinGroup { member, .. }) if cx.machine.is_linked_group(&member.group) => {
                 cx.reply(token, Response::Refused(Refusal::Loading));
             }
@@ -41,20 +48,14 @@ impl Leader {
                 let left = self.groups.leave(cx.machine, cx.now, &leave, &mut cx.out);
                 self.groups.reply_logged(&leave.group, token, Response::Left(left), &mut cx.out);
             }
-            Request::ConsumerGroupHeartbeat(beat) => {
-                let group = beat.group.clone();
-                let result = self.groups.consumer_heartbeat(cx.machine, cx.now, caller, *beat, &mut cx.out);
-                let response = result.map_or_else(Response::Refused, Response::Standing);
-                self.groups.reply_logged(&group, token, response, &mut cx.out);
-                self.outbox_joined(cx, caller, None);
-            }
-            Request::OffsetCommit(commit) => self.offset_commit(cx, caller, token, commit),
+            Request::ConsumerGroupHeartbeat(beat) => self.consumer_heartbeat(cx, caller, token, *beat),
+            Request::OffsetCommit(commit) => self.route_offset_commit(cx, caller, token, commit),
             Request::OffsetFetch(fetch) => self.offset_fetch(cx, caller.clone(), token, fetch),
             Request::ListGroups
             | Request::DescribeGroups(_)
             | Request::DescribeConsumerGroups(_)
             | Request::DeleteGroups(_)
-            | Request::DeleteOffsets(_) => self.administer_groups(cx, token, request),
+            | Request::DeleteOffsets(_) => self.group_handler().administer_groups(cx, token, request),
             Request::CreateTopics(topics) => {
                 self.proposals.propose(cx, Command::CreateTopics(topics), Purpose::Topics(token));
             }
@@ -67,26 +68,21 @@ impl Leader {
             Request::DeleteRecords(trims) => {
                 self.proposals.propose(cx, Command::DeleteRecords(trims), Purpose::Records(token));
             }
-            Request::AlterConfigs(changes) => self.propose_change(cx, token, Command::AlterConfigs(changes)),
-            Request::Security(change) => self.propose_change(cx, token, Command::Security(change)),
-            Request::Archive(change) => self.propose_change(cx, token, Command::Archive(change)),
-            Request::RaiseTieredOffsets(to) => self.propose_change(cx, token, Command::RaiseTieredOffsets(to)),
-            Request::Link(change) => self.propose_change(cx, token, Command::Link(change)),
-            Request::LinkUpdate(id, update) => self.propose_change(cx, token, Command::LinkUpdate(id, update)),
-            Request::Atomic(atomic) => self.atomic(cx, token, atomic),
-            Request::ListTransactions => self.list_transactions(cx, token),
-            Request::DescribeTransactions(ids) => self.describe_transactions(cx, token, &ids),
+            Request::AlterConfigs(changes) => self.proposals.propose_change(cx, token, Command::AlterConfigs(changes)),
+            Request::Security(change) => self.proposals.propose_change(cx, token, Command::Security(change)),
+            Request::Archive(change) => self.proposals.propose_change(cx, token, Command::Archive(change)),
+            Request::RaiseTieredOffsets(to) => {
+                self.proposals.propose_change(cx, token, Command::RaiseTieredOffsets(to))
+            }
+            Request::Link(change) => self.proposals.propose_change(cx, token, Command::Link(change)),
+            Request::LinkUpdate(id, update) => {
+                self.proposals.propose_change(cx, token, Command::LinkUpdate(id, update))
+            }
+            Request::Atomic(atomic) => self.atomic_handler().atomic(cx, token, atomic),
+            Request::ListTransactions => self.transactions.list_transactions(cx, token),
+            Request::DescribeTransactions(ids) => self.transactions.describe_transactions(cx, token, &ids),
         }
         self.follow_groups(cx);
-    }
-
-    /// Proposes a change of settings or of the link, if the feature level allows it.
-    fn propose_change(&mut self, cx: &mut EventContext<'_>, token: Token, command: Command) {
-        if cx.machine.feature_level() < command.feature_level() {
-            return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
-        }
-        let is_link = matches!(command, Command::Link(_) | Command::LinkUpdate(..));
-        self.proposals.propose(cx, command, if is_link { Purpose::Link(Some(token)) } else { Purpose::Configs(token) });
     }
 
     /// Handles a proposal of this term that was applied.
@@ -100,31 +96,34 @@ impl Leader {
     ) {
         self.produces.dedupe.settled(ticket);
         match purpose {
-            Purpose::Produce(slots) => self.produce_applied(cx, ticket, slots, outcome),
+            Purpose::Produce(slots) => self.produce_handler().produce_applied(cx, ticket, slots, outcome),
             Purpose::ProducerId(token) => {
                 let Outcome::ProducerId(result) = outcome else { unreachable!("the outcome matches the command") };
                 cx.reply_applied(token, result.map_or_else(Response::Refused, Response::ProducerId));
             }
-            Purpose::PendingEndTxn(id) => self.pending_end_applied(cx, &id, ticket, &outcome),
-            Purpose::Begin(id) => self.begin_applied(cx, &id, index, &outcome),
-            Purpose::Step(id) => self.step_applied(cx, &id, ticket, (index, &outcome)),
+            Purpose::PendingEndTxn(id) => self.follow_end(cx, &id, ticket, Some(&outcome)),
+            Purpose::Begin(id) => self.transaction_handler().begin_applied(cx, &id, index, &outcome),
+            Purpose::Step(id) => {
+                let after = self.stage_handler().step_applied(cx, &id, ticket, (index, &outcome));
+                self.follow_step(cx, &id, after);
+            }
             Purpose::OffsetCommit(token, group, refused) => {
-                Self::offset_commit_applied(cx, token, refused, outcome);
+                offset_commit_applied(cx, token, refused, outcome);
                 self.offsets.commits.settled(&group, ticket);
-                self.answer_fetches(cx);
+                self.answer_fetches(cx, Fetches::Retry);
             }
             Purpose::LateOffsetCommit(group) => {
                 self.offsets.commits.settled(&group, ticket);
-                self.answer_fetches(cx);
+                self.answer_fetches(cx, Fetches::Retry);
             }
             Purpose::Topics(token) => {
                 let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.follow_topics(cx.machine, &results);
+                self.groups.follow_topics(cx.machine, &results);
                 cx.reply_applied(token, Response::Topics(results));
             }
             Purpose::LateTopics => {
                 let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.follow_topics(cx.machine, &results);
+                self.groups.follow_topics(cx.machine, &results);
             }
             Purpose::Records(token) => {
                 let Outcome::Trimmed(results) = outcome else { unreachable!("the outcome matches the command") };
@@ -132,25 +131,28 @@ impl Leader {
             }
             Purpose::Configs(token) => cx.reply_applied(token, Response::Done),
             Purpose::Deletion(token, results) => cx.reply_applied(token, Response::Parts(results)),
-            Purpose::Expire => self.expired(cx, true),
-            Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, Some((index, outcome))),
-            Purpose::Fused(key) => self.fused_applied(cx, &key, ticket, &outcome),
-            Purpose::Atomic => self.atomic_ended(cx, ticket, Some(outcome)),
-            Purpose::Group(group) => self.group_change_applied(cx, &group),
+            Purpose::Expire => self.expiry.expired(cx, &mut self.transactions, true),
+            Purpose::Arm(key) => self.follow_arm(cx, &key, ticket, Some((index, outcome))),
+            Purpose::Fused(key) => {
+                let ended = self.fused_commit_handler().fused_applied(cx, &key, ticket, &outcome);
+                self.follow_fused(cx, &key, ended);
+            }
+            Purpose::Atomic => self.follow_atomic(cx, ticket, Some(outcome)),
+            Purpose::Group(group) => self.group_handler().group_change_applied(cx, &group),
             Purpose::Link(token) => {
                 let Outcome::Link(result, topics) = outcome else { unreachable!("the outcome matches the command") };
                 if !topics.is_empty() {
-                    self.follow_topics(cx.machine, &topics.into_iter().map(Ok).collect::<Vec<_>>());
+                    self.groups.follow_topics(cx.machine, &topics.into_iter().map(Ok).collect::<Vec<_>>());
                 }
                 if let Some(token) = token {
                     cx.reply_applied(token, Response::Link(result));
                 }
             }
-            Purpose::FeatureLevel => self.declare_staging(cx),
+            Purpose::FeatureLevel => self.stage_handler().declare_staging(cx),
             Purpose::Nothing => {}
         }
         // After a raise of the feature level, this writes all groups.
-        self.log_groups(cx);
+        self.group_handler().log_groups(cx);
     }
 
     /// Handles a proposal of this term that will never be applied.
@@ -158,17 +160,20 @@ impl Leader {
         self.produces.dedupe.settled(ticket);
         match purpose {
             Purpose::Produce(slots) => {
-                self.settle_produce(cx.machine, ticket);
-                self.produce_failed(cx, slots, Refusal::NotLeader);
+                self.produces.settle_produce(cx.machine, ticket);
+                self.produces.produce_failed(cx, slots, Refusal::NotLeader);
             }
-            Purpose::PendingEndTxn(id) => self.pending_end_discarded(cx, &id, ticket),
-            Purpose::Begin(id) => self.begin_failed(cx, &id, Refusal::NotLeader),
-            Purpose::Step(id) => self.step_lost(cx, &id, ticket, Refusal::NotLeader),
-            Purpose::Expire => self.expired(cx, false),
+            Purpose::PendingEndTxn(id) => self.follow_end(cx, &id, ticket, None),
+            Purpose::Begin(id) => self.transaction_handler().begin_failed(cx, &id, Refusal::NotLeader),
+            Purpose::Step(id) => {
+                let after = self.stage_handler().step_lost(cx, &id, ticket, Refusal::NotLeader);
+                self.follow_step(cx, &id, after);
+            }
+            Purpose::Expire => self.expiry.expired(cx, &mut self.transactions, false),
             Purpose::OffsetCommit(token, group, _) => {
                 cx.reply(token, Response::Refused(Refusal::NotLeader));
                 self.offsets.commits.settled(&group, ticket);
-                self.answer_fetches(cx);
+                self.answer_fetches(cx, Fetches::Retry);
             }
             Purpose::ProducerId(token)
             | Purpose::Topics(token)
@@ -180,32 +185,47 @@ impl Leader {
             }
             Purpose::LateOffsetCommit(group) => {
                 self.offsets.commits.settled(&group, ticket);
-                self.answer_fetches(cx);
+                self.answer_fetches(cx, Fetches::Retry);
             }
-            Purpose::Arm(key) => self.arm_settled(cx, &key, ticket, None),
-            Purpose::Fused(key) => self.fused_discarded(cx, &key, ticket),
-            Purpose::Atomic => self.atomic_ended(cx, ticket, None),
+            Purpose::Arm(key) => self.follow_arm(cx, &key, ticket, None),
+            Purpose::Fused(key) => {
+                let ended = self.fused_commit_handler().fused_discarded(cx, &key, ticket);
+                self.follow_fused(cx, &key, ended);
+            }
+            Purpose::Atomic => self.follow_atomic(cx, ticket, None),
             Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
             Purpose::LateTopics | Purpose::Link(None) | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
-        self.log_groups(cx);
+        self.group_handler().log_groups(cx);
     }
 
     /// Handles a proposal that timed out. Keeps tracking it if its result still matters.
     pub(super) fn timed_out(&mut self, cx: &mut EventContext<'_>, ticket: Ticket, purpose: Purpose) {
         match &purpose {
             Purpose::Produce(_) | Purpose::Expire => {}
-            Purpose::PendingEndTxn(id) => self.pending_end_timed_out(cx, id, ticket),
-            Purpose::Begin(id) => self.begin_timed_out(cx, id, ticket),
-            Purpose::Step(id) => self.step_timed_out(cx, id, ticket),
+            Purpose::PendingEndTxn(id) => {
+                let fetches = self.transactions.pending_end_timed_out(cx, id, ticket);
+                self.answer_fetches(cx, fetches);
+            }
+            Purpose::Begin(id) => self.transactions.begin_timed_out(cx, id, ticket),
+            Purpose::Step(id) => {
+                let fetches = self.transactions.step_timed_out(cx, id, ticket);
+                self.answer_fetches(cx, fetches);
+            }
             Purpose::OffsetCommit(_, group, _) => {
                 self.offsets.commits.timed_out(ticket);
-                self.answer_fetches(cx);
+                self.answer_fetches(cx, Fetches::Retry);
                 self.proposals.put_back(ticket, Purpose::LateOffsetCommit(group.clone()));
             }
-            Purpose::Arm(key) => self.arm_settled(cx, key, ticket, None),
-            Purpose::Fused(key) => self.fused_timed_out(cx, key, ticket),
-            Purpose::Atomic => self.atomic_timed_out(cx, ticket),
+            Purpose::Arm(key) => self.follow_arm(cx, key, ticket, None),
+            Purpose::Fused(key) => {
+                let fetches = self.fused_commit_handler().fused_timed_out(cx, key, ticket);
+                self.answer_fetches(cx, fetches);
+            }
+            Purpose::Atomic => {
+                let fetches = self.atomic_handler().atomic_timed_out(cx, ticket);
+                self.answer_fetches(cx, fetches);
+            }
             Purpose::Group(group) => self.groups.write_timed_out(group, &mut cx.out),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
             Purpose::Link(Some(_)) => self.proposals.put_back(ticket, Purpose::Link(None)),
@@ -226,7 +246,7 @@ impl Leader {
             Purpose::Produce(slots) => {
                 self.produces.unknown.insert(ticket);
                 let no_waiters = slots.iter().map(|_| Vec::new()).collect();
-                self.produce_failed(cx, slots, Refusal::FateUnknown);
+                self.produces.produce_failed(cx, slots, Refusal::FateUnknown);
                 Purpose::Produce(no_waiters)
             }
             other => other,
@@ -234,9 +254,45 @@ impl Leader {
         self.proposals.put_back(ticket, purpose);
     }
 
+    fn route_transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
+        if !self.earlier_terms.note(caller.connection) {
+            return cx.reply(token, Response::Close);
+        }
+        self.transaction_handler().transactional(cx, caller, token, request);
+    }
+
+    fn route_offset_commit(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, commit: OffsetCommit) {
+        if let Some(commit) = self.fused_commit_handler().outbox_commit(cx, caller, token, commit) {
+            self.group_handler().offset_commit(cx, caller, token, commit);
+        }
+    }
+
+    fn offset_fetch(&mut self, cx: &mut EventContext<'_>, caller: Caller, token: Token, request: OffsetFetch) {
+        if let Err(refusal) = self.offset_fetch_handler().check_fetch(cx.machine, &request) {
+            return cx.reply(token, Response::Refused(refusal));
+        }
+        self.stage_handler().write_lost_aborts(cx, &request.group);
+        let after = self.proposals.last_ticket();
+        self.answer_fetch(cx, Fetching { caller, token, request, after });
+    }
+
+    fn consumer_heartbeat(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        caller: &Caller,
+        token: Token,
+        beat: ConsumerGroupHeartbeat,
+    ) {
+        let group = beat.group.clone();
+        let result = self.groups.consumer_heartbeat(cx.machine, cx.now, caller, beat, &mut cx.out);
+        let response = result.map_or_else(Response::Refused, Response::Standing);
+        self.groups.reply_logged(&group, token, response, &mut cx.out);
+        self.outbox_handler().outbox_joined(cx, caller, None);
+    }
+
     fn heartbeat(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, member: &MemberRef) {
         let beat = self.groups.heartbeat(cx.now, member);
-        self.outbox_heartbeat(cx, caller, &member.member_id);
+        self.flush_handler().outbox_heartbeat(cx, caller, &member.member_id);
         cx.reply(token, beat.map_or_else(Response::Refused, |()| Response::Done));
     }
 
@@ -244,7 +300,7 @@ impl Leader {
         let known = Some(&join.member.member_id).filter(|id| !id.is_empty());
         let member = known.unwrap_or(&join.fresh_member_id).clone();
         self.groups.join(cx.machine, cx.now, caller, token, join, &mut cx.out);
-        self.outbox_joined(cx, caller, Some(&member));
+        self.outbox_handler().outbox_joined(cx, caller, Some(&member));
     }
 }
 

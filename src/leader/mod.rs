@@ -18,15 +18,21 @@
 //! - `outbox`: the fused outbox, which commits a worker's records together with its offsets.
 //! - `cleanup`: expiry of unused ids, retention and compaction.
 //!
+//! Each subject decides in handlers, which borrow only the fields that they need (`handlers`). A handler returns what
+//! other subjects must follow, and `follow` passes that on at once.
+//!
 //! `docs/architecture.md` has the glossary.
 
 pub mod cleanup;
 mod dispatch;
+mod follow;
 pub mod groups;
+mod handlers;
 pub mod outbox;
 mod produce;
 mod proposals;
 mod queued;
+mod reports;
 pub mod request;
 mod settings;
 mod stats;
@@ -36,12 +42,12 @@ pub mod transactions;
 #[doc(hidden)]
 pub use self::{cleanup::retention_window as windows, transactions::describe as inspect};
 
-pub use settings::LeaderSettings;
+pub use settings::{LeaderSettings, StagingSettings};
 pub use stats::{GroupCounts, LeaderStats};
 
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
-use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicPartition};
+use crate::types::{ConnectionId, LogIndex, Now, PartitionFacts, Refusal, Term};
 pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
@@ -49,7 +55,6 @@ use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
 pub(crate) use transactions::logged::LoggedReason;
-pub use transactions::placement::StagingSettings;
 pub(crate) use transactions::placement::StagingStats;
 
 // The names of earlier releases.
@@ -116,31 +121,20 @@ impl EventContext<'_> {
 /// The leader's in-memory state. None of it is replicated.
 #[derive(Debug)]
 pub struct Leader {
-    /// The settings in effect: `node_settings`, overridden by the cluster's.
+    /// The settings in effect: the node's, overridden by the cluster's.
     settings: LeaderSettings,
-    node_settings: LeaderSettings,
-    /// This leader has proposed a cluster-wide setting for retention that is not applied yet.
-    is_retention_changing: bool,
-    /// The defaults that this process was given before a reload.
-    given_before_reload: std::collections::BTreeSet<&'static str>,
-    staging: StagingSettings,
+    node: settings::NodeSettings,
     role: Role,
     proposals: proposals::Proposals,
     transactions: transactions::Transactions,
-    placement: transactions::placement::Placement,
-    /// The partitions that have too many aborted transactions, and so take new ones in commit order.
-    crowded: std::collections::BTreeSet<TopicPartition>,
-    aborts: transactions::aborts::Aborts,
     produces: produce::Produces,
-    offsets: groups::offsets::OffsetRequests,
+    offsets: groups::offset_fetch::OffsetRequests,
     earlier_terms: transactions::connections::EarlierTerms,
     groups: Groups,
     expiry: cleanup::expiry::Expiry,
     deletion_time: cleanup::clock_guard::DeletionTime,
-    handover: transactions::handover::HandoverState,
     outbox: outbox::Outbox,
     stats: LeaderStats,
-    staging_stats: StagingStats,
 }
 
 impl Leader {
@@ -148,26 +142,18 @@ impl Leader {
     pub fn new(settings: LeaderSettings) -> Self {
         Self {
             groups: Groups::new(settings.clone()),
-            node_settings: settings.clone(),
-            is_retention_changing: false,
-            given_before_reload: Default::default(),
+            node: settings::NodeSettings::new(settings.clone()),
             settings,
-            staging: StagingSettings::default(),
             role: Role::Loading,
             proposals: proposals::Proposals::default(),
             transactions: transactions::Transactions::default(),
-            placement: transactions::placement::Placement::default(),
-            crowded: Default::default(),
-            aborts: transactions::aborts::Aborts::default(),
             produces: produce::Produces::default(),
-            offsets: groups::offsets::OffsetRequests::default(),
+            offsets: groups::offset_fetch::OffsetRequests::default(),
             earlier_terms: transactions::connections::EarlierTerms::default(),
             expiry: cleanup::expiry::Expiry::default(),
             deletion_time: cleanup::clock_guard::DeletionTime::default(),
-            handover: transactions::handover::HandoverState::default(),
             outbox: outbox::Outbox::default(),
             stats: LeaderStats::default(),
-            staging_stats: StagingStats::default(),
         }
     }
 
@@ -187,12 +173,13 @@ impl Leader {
         self.groups.begin(machine, now);
         self.role = Role::Leading(term);
         self.expiry = cleanup::expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
-        self.taint_all(machine, now.mono_ms);
+        self.outbox.taint_all(machine, now.mono_ms);
         let mut cx = EventContext { machine, now, term, out };
         self.proposals.start_term(machine);
-        self.start_placement(&mut cx);
-        self.recover_stages(&mut cx);
-        self.expel_tainted(&mut cx);
+        self.stage_handler().start_placement(&mut cx);
+        self.stage_handler().recover_stages(&mut cx);
+        self.fused_commit_handler().expel_tainted(&mut cx);
+        self.follow_groups(&mut cx);
         cx.out
     }
 
@@ -208,11 +195,9 @@ impl Leader {
         }
         self.produces.end_term(&mut refuse);
         self.transactions.end_term(&mut refuse);
-        self.end_outbox().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
+        self.outbox.end_term().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
         self.offsets.end_term(&mut refuse);
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
-        self.handover = transactions::handover::HandoverState::NotStarted;
-        self.placement = transactions::placement::Placement::default();
         self.expiry = cleanup::expiry::Expiry::default();
         self.earlier_terms.term_ended();
         if matches!(self.role, Role::Leading(_)) {
@@ -235,7 +220,7 @@ impl Leader {
             Role::Following => Refusal::NotLeader,
             Role::Leading(term) => {
                 let mut cx = EventContext { machine, now, term, out: Vec::new() };
-                self.abort_expired(&mut cx);
+                self.stage_handler().abort_expired(&mut cx);
                 self.dispatch(&mut cx, caller, token, request);
                 return cx.out;
             }
@@ -299,16 +284,10 @@ impl Leader {
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        self.abort_expired(&mut cx);
-        self.promote_silent(&mut cx);
-        if self.drain_ms().is_some_and(|due_ms| due_ms <= now.mono_ms) {
-            self.drain(&mut cx);
-        } else if self.placement.sweep_ms.is_some_and(|due_ms| due_ms <= now.mono_ms) {
-            self.revoke_grants(&mut cx);
-        }
+        self.stage_handler().run_timers(&mut cx);
         self.groups.handle_timeout(machine, now, &mut cx.out);
         self.follow_groups(&mut cx);
-        self.flush_due(&mut cx);
+        self.flush_handler().flush_due(&mut cx);
         self.expire(&mut cx);
         cx.out
     }
@@ -316,10 +295,56 @@ impl Leader {
     /// Returns when [`Leader::handle_timeout`] is due next (monotonic ms), if ever.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let Role::Leading(_) = self.role else { return None };
-        let stage = self.transactions.next_timeout_ms();
         let flush = self.outbox.next_deadline_ms();
-        let placement = earliest([self.transactions.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()]);
-        earliest([stage, flush, self.groups.next_deadline_ms(), self.expiry.next_ms, placement])
+        earliest([self.transactions.next_deadline_ms(), flush, self.groups.next_deadline_ms(), self.expiry.next_ms])
+    }
+
+    /// Proposes to delete the expired segments of these partitions, in entries of bounded size.
+    ///
+    /// A repeated proposal is harmless, because a log start offset only increases.
+    pub fn retain(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.retention_handler().retain(&mut cx, facts);
+        cx.out
+    }
+
+    /// Proposes to compact the partitions that are due, dirtiest first. Skips those that are being compacted.
+    pub fn compact(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.retention_handler().compact(&mut cx, facts);
+        cx.out
+    }
+
+    /// Returns how many milliseconds the wall clock is ahead of the trusted time, or `None` if it is trusted. Call this
+    /// periodically on every node, including followers.
+    pub fn look_at_clock(&mut self, now: Now) -> Option<i64> {
+        self.deletion_time.ahead_ms(now)
+    }
+
+    /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
+    pub fn begin_drain(&mut self) {
+        self.transactions.begin_drain();
+    }
+
+    /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
+    pub fn is_drained(&self) -> bool {
+        self.transactions.is_drained()
+    }
+
+    /// Stops draining, because the transfer was cancelled.
+    pub fn end_drain(&mut self) -> Vec<Action> {
+        self.transactions.end_drain();
+        Vec::new()
+    }
+
+    /// Ends the drain with the list that `memory` staging needs. In the other modes the leader just keeps draining.
+    pub fn hand_over(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.stage_handler().hand_over(&mut cx);
+        cx.out
     }
 
     /// Returns the client of a group member, or `None` if the member is unknown.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::request::{ClientKey, Token};
+use super::request::{ClientKey, Response, Token};
 use super::{Action, EventContext, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel};
@@ -103,6 +103,15 @@ impl Proposals {
         self.in_flight.insert(ticket, purpose);
         cx.out.push(Action::Propose(ticket, Entry { now_ms: cx.now.wall_ms, command }));
         ticket
+    }
+
+    /// Proposes a change of settings or of the link, if the feature level allows it.
+    pub fn propose_change(&mut self, cx: &mut EventContext<'_>, token: Token, command: Command) {
+        if cx.machine.feature_level() < command.feature_level() {
+            return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
+        }
+        let is_link = matches!(command, Command::Link(_) | Command::LinkUpdate(..));
+        self.propose(cx, command, if is_link { Purpose::Link(Some(token)) } else { Purpose::Configs(token) });
     }
 
     /// Returns a ticket that no proposal will have.

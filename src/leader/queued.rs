@@ -28,6 +28,11 @@ impl Leader {
         }
     }
 
+    /// Returns whether this client is a worker, or may become one.
+    pub(crate) fn is_worker(&self, caller: &Caller) -> bool {
+        self.settings.outbox.may_arm(&caller.client_id) || self.outbox.is_worker(caller)
+    }
+
     /// Notes that a request is queued, so its transaction and its group member are not silent.
     pub(crate) fn excuse(&mut self, now_ms: u64, request: &Request) {
         if let Some(id) = request.transactional_id() {

@@ -1,14 +1,13 @@
 //! The leader's settings, and how they follow from the node's and the cluster's.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::cleanup::kept_retention;
-use super::outbox::OutboxSettings;
-use super::proposals::Purpose;
-use super::{Action, EventContext, Leader, Role, StagingSettings};
-use crate::config::Mode;
+use super::proposals::{Proposals, Purpose};
+use super::{Action, EventContext, Leader, Role};
 use crate::config::settings::{Settings, bytes};
+use crate::config::{Mode, limits};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
 use crate::state::configs::{Configs, LEADER_DEFAULT};
@@ -66,6 +65,65 @@ pub struct LeaderSettings {
     pub topic_defaults: BTreeMap<&'static str, String>,
 }
 
+/// How a leader stages transactions, beyond [`LeaderSettings`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StagingSettings {
+    /// `katomic.txn.staging=auto`. [`replicated_staging`](LeaderSettings::replicated_staging) takes
+    /// precedence.
+    pub auto: bool,
+    /// `katomic.txn.logged.id.prefixes`: transactional ids whose transactions are always logged.
+    pub logged_id_prefixes: Vec<String>,
+    /// `katomic.txn.bytes.max`: the size limit of one transaction.
+    pub txn_bytes_max: usize,
+    /// `katomic.txn.restartable.id.prefixes`: transactional ids whose TV1 transactions need no begin marker.
+    pub restartable_id_prefixes: Vec<String>,
+    /// `katomic.atomic.receipt.ms` of this node.
+    pub(crate) receipt_ms: i64,
+    /// `katomic.default.txn.order=send` on this node.
+    pub(crate) is_send_order_default: bool,
+    /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
+    pub(crate) super_users: BTreeSet<String>,
+}
+
+impl Default for StagingSettings {
+    fn default() -> Self {
+        Self {
+            auto: false,
+            logged_id_prefixes: Vec::new(),
+            txn_bytes_max: limits::TXN_BYTES_DEFAULT,
+            restartable_id_prefixes: Vec::new(),
+            receipt_ms: limits::RECEIPT_MS_DEFAULT,
+            is_send_order_default: false,
+            super_users: [].into(),
+        }
+    }
+}
+
+/// Settings of the fused outbox.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutboxSettings {
+    /// `outbox.fused.enabled`.
+    pub fused: bool,
+    /// `outbox.fused.prefix`.
+    pub prefix: Arc<str>,
+    /// `outbox.fused.flush.ms`.
+    pub flush_ms: u64,
+}
+
+impl Default for OutboxSettings {
+    fn default() -> Self {
+        Self { fused: false, prefix: "outbox.".into(), flush_ms: 1_000 }
+    }
+}
+
+impl OutboxSettings {
+    /// Returns whether a client with this id may be armed.
+    pub(super) fn may_arm(&self, client_id: &str) -> bool {
+        self.fused && client_id.starts_with(&*self.prefix)
+    }
+}
+
 impl LeaderSettings {
     /// Returns these settings, overridden by those that were set for the whole cluster.
     fn under(&self, cluster: &Configs, staging: &StagingSettings) -> Self {
@@ -99,17 +157,57 @@ impl LeaderSettings {
     }
 }
 
-impl Leader {
-    /// Replaces this node's settings. The cluster's override them again before the next decision.
-    pub fn change_settings(&mut self, settings: LeaderSettings) {
-        self.given_before_reload.extend(self.node_settings.topic_defaults.keys());
-        self.node_settings = settings.clone();
-        self.use_settings(settings);
+/// What this node was given, before the cluster's settings override it.
+#[derive(Debug)]
+pub(super) struct NodeSettings {
+    settings: LeaderSettings,
+    /// This leader has proposed a cluster-wide setting for retention that is not applied yet.
+    is_retention_changing: bool,
+    /// The defaults that this process was given before a reload.
+    given_before_reload: BTreeSet<&'static str>,
+}
+
+impl NodeSettings {
+    pub fn new(settings: LeaderSettings) -> Self {
+        Self { settings, is_retention_changing: false, given_before_reload: BTreeSet::new() }
     }
 
     /// Returns whether retention, compaction and expiry must delete nothing now.
-    pub(super) fn is_retention_paused(&self, machine: &Machine) -> bool {
+    pub fn is_retention_paused(&self, machine: &Machine) -> bool {
         self.is_retention_changing || machine.configs().is_retention_paused()
+    }
+
+    fn reload(&mut self, settings: LeaderSettings) {
+        self.given_before_reload.extend(self.settings.topic_defaults.keys());
+        self.settings = settings;
+    }
+
+    fn propose_defaults(&mut self, cx: &mut EventContext<'_>, proposals: &mut Proposals) {
+        let machine = cx.machine;
+        let mut changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
+        changes.extend(kept_retention::changes(
+            machine.configs(),
+            &self.settings.topic_defaults,
+            &self.given_before_reload,
+        ));
+        self.is_retention_changing = changes.iter().any(|change| !change.name.starts_with(LEADER_DEFAULT));
+        // A replica of the first release would store the defaults without applying them.
+        if !changes.is_empty() && machine.feature_level() >= FeatureLevel::RESTARTS {
+            proposals.propose(cx, Command::AlterConfigs(changes), Purpose::Nothing);
+        }
+    }
+}
+
+impl Leader {
+    /// Replaces this node's settings. The cluster's override them again before the next decision.
+    pub fn change_settings(&mut self, settings: LeaderSettings) {
+        self.node.reload(settings.clone());
+        self.use_settings(settings);
+    }
+
+    /// Replaces the staging settings. A change of mode takes effect in the next term.
+    pub fn change_staging(&mut self, staging: StagingSettings) {
+        self.transactions.staging = staging;
     }
 
     fn use_settings(&mut self, settings: LeaderSettings) {
@@ -120,20 +218,10 @@ impl Leader {
     /// Applies the cluster-wide settings. While leading, also proposes this node's defaults for topic settings, if the
     /// replicated state has others.
     pub(crate) fn follow_cluster(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
-        self.use_settings(self.node_settings.under(machine.configs(), &self.staging));
+        self.use_settings(self.node.settings.under(machine.configs(), &self.transactions.staging));
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        let mut changes = machine.configs().leader_default_changes(&self.settings.topic_defaults);
-        changes.extend(kept_retention::changes(
-            machine.configs(),
-            &self.settings.topic_defaults,
-            &self.given_before_reload,
-        ));
-        self.is_retention_changing = changes.iter().any(|change| !change.name.starts_with(LEADER_DEFAULT));
-        // A replica of the first release would store the defaults without applying them.
-        if !changes.is_empty() && machine.feature_level() >= FeatureLevel::RESTARTS {
-            self.proposals.propose(&mut cx, Command::AlterConfigs(changes), Purpose::Nothing);
-        }
+        self.node.propose_defaults(&mut cx, &mut self.proposals);
         cx.out
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Leader;
+use crate::types::Refusal;
 
 /// The values that metrics report for one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,23 +38,10 @@ pub struct LeaderStats {
     pub duplicates: u64,
 }
 
-impl Leader {
-    /// Returns the metric values of every group that has members or a generation.
-    pub fn group_counts(&self) -> impl Iterator<Item = GroupCounts> {
-        let of = |id: &Arc<str>, members, generation| GroupCounts { id: Arc::clone(id), members, generation };
-        let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
-        let consumers = self.groups.consumers();
-        classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
-    }
-
-    /// Returns counters and gauges for metrics.
-    pub fn stats(&self) -> LeaderStats {
-        let usage = self.transactions.usage();
-        LeaderStats {
-            open: self.transactions.open() as u64,
-            staged_bytes: (usage.memory_bytes + usage.logged_bytes) as u64,
-            oldest_open_mono_ms: self.transactions.oldest_opened_ms(),
-            ..self.stats
-        }
+impl LeaderStats {
+    /// Counts parts refused because the producer was fenced.
+    pub(super) fn count_fenced<'a, T: 'a>(&mut self, parts: impl Iterator<Item = &'a Result<T, Refusal>>) {
+        let fenced = parts.filter(|part| matches!(part, Err(Refusal::InvalidProducerEpoch | Refusal::ProducerFenced)));
+        self.fenced += fenced.count() as u64;
     }
 }

@@ -15,6 +15,8 @@ const COMMENT_COLUMNS_MAX: usize = 120;
 const FOLDER_FILES_MAX: usize = 12;
 /// The modules whose files are grouped by subject.
 const LARGE_MODULES: &[&str] = &["api", "leader", "log", "segments"];
+/// Methods of `Leader`, each of which may touch all of its fields.
+const LEADER_METHODS_MAX: usize = 70;
 /// Functions that may be longer, at most 2 % of all: (file, function, why).
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
@@ -260,6 +262,30 @@ fn functions_stay_within_the_line_limit() {
     }
     assert_none(&problems);
     assert!(LONG_FUNCTIONS.len() * 50 <= count, "more than 2 % of {count} functions are excused");
+}
+
+#[test]
+fn the_leader_stays_within_its_method_limit() {
+    let mut methods = Vec::new();
+    for mut source in sources() {
+        let mut is_inside = false;
+        source.lines.retain(|line| {
+            let opens = line.starts_with("impl") && (line.ends_with(" Leader {") || line.ends_with("::Leader {"));
+            is_inside = opens || is_inside && line != "}";
+            is_inside
+        });
+        methods.extend(functions(&source).into_iter().map(|(name, _)| name));
+    }
+    assert!(methods.iter().any(|name| name == "handle"), "the methods were not found");
+    assert!(methods.len() <= LEADER_METHODS_MAX, "{} methods; move some to a handler: {methods:?}", methods.len());
+}
+
+#[test]
+fn no_subject_of_the_leader_names_the_leader() {
+    let is_subject = |source: &Source| source.module == "leader" && source.path.matches('/').count() > 1;
+    let subjects: Vec<_> = sources().into_iter().filter(is_subject).map(|it| (it.path, it.lines.join("\n"))).collect();
+    let leader = regex::Regex::new(r"\bLeader\b").unwrap();
+    assert_none(&lines_where(&subjects, |_, line| leader.is_match(code(line))));
 }
 
 /// Returns the path and text of every file with this extension in `folder` of the repository, tests included.

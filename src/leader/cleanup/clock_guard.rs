@@ -5,7 +5,6 @@
 //! [`CLOCK_DOUBT_MS`], which gives an operator time to correct it. Kafka has no such guard.
 
 use crate::config::limits::{CLOCK_DOUBT_MS, CLOCK_LEAP_MS};
-use crate::leader::Leader;
 use crate::types::Now;
 
 /// The wall clock, with recent forward jumps ignored.
@@ -36,13 +35,10 @@ impl DeletionTime {
         self.last = Some(Last { mono_ms: now.mono_ms, wall_ms, jumped_ms });
         wall_ms
     }
-}
 
-impl Leader {
-    /// Returns how many milliseconds the wall clock is ahead of the trusted time, or `None` if it is trusted. Call this
-    /// periodically on every node, including followers.
-    pub fn look_at_clock(&mut self, now: Now) -> Option<i64> {
-        let ahead_ms = now.wall_ms - self.deletion_time.at(now);
+    /// Returns how far the wall clock is ahead of that time, if it is.
+    pub fn ahead_ms(&mut self, now: Now) -> Option<i64> {
+        let ahead_ms = now.wall_ms - self.at(now);
         (ahead_ms > 0).then_some(ahead_ms)
     }
 }

@@ -4,14 +4,15 @@
 //! decides from its own files and proposes a partition and an offset. Every replica then compacts up to that offset
 //! (`segments/compaction/mod.rs`).
 
+use super::retention::RetentionHandler;
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
+use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
-use crate::leader::{Action, EventContext, Leader, Role};
 use crate::state::Machine;
 use crate::state::command::{Command, Compact};
 use crate::state::topics::Topic;
 use crate::types::settings::topic_setting;
-use crate::types::{Now, PartitionFacts, SegmentFacts};
+use crate::types::{PartitionFacts, SegmentFacts};
 
 /// A topic's thresholds for compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,17 +41,16 @@ impl Thresholds {
     }
 }
 
-impl Leader {
-    /// Proposes to compact the partitions that are due, dirtiest first. Skips those that are being compacted.
-    pub fn compact(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
-        let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        if self.look_at_clock(now).is_some() {
+impl RetentionHandler<'_> {
+    /// Proposes compactions, unless retention is paused or the clock has jumped.
+    pub fn compact(&mut self, cx: &mut EventContext<'_>, facts: &[PartitionFacts]) {
+        let (machine, now) = (cx.machine, cx.now);
+        if self.deletion_time.ahead_ms(now).is_some() {
             // The clock has jumped, and tombstones expire by the entry's timestamp.
-            return Vec::new();
+            return;
         }
-        if self.is_retention_paused(machine) {
-            return Vec::new();
+        if self.node.is_retention_paused(machine) {
+            return;
         }
         let mut found: Vec<(f64, Compact)> =
             facts.iter().filter_map(|of| due_compaction(machine, now.wall_ms, of)).collect();
@@ -61,9 +61,8 @@ impl Leader {
                 // The next check finds the rest.
                 break;
             }
-            self.proposals.propose(&mut cx, Command::Compact(part.to_vec()), Purpose::Nothing);
+            self.proposals.propose(cx, Command::Compact(part.to_vec()), Purpose::Nothing);
         }
-        cx.out
     }
 }
 
@@ -100,9 +99,10 @@ fn dirty(segments: &[SegmentFacts], thresholds: Thresholds, now_ms: i64) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::leader::{Action, Leader};
     use crate::state::command::{Batch, Entry, NewTopic};
     use crate::types::record_batch::sample;
-    use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
+    use crate::types::{LogIndex, Now, Offset, Term, TopicId, TopicPartition};
 
     const THRESHOLDS: Thresholds = Thresholds { dirty_ratio: 0.5, lag_min_ms: 0, lag_max_ms: i64::MAX };
 

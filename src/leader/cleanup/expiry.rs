@@ -14,9 +14,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::clock_guard::DeletionTime;
 use crate::config::limits;
-use crate::leader::proposals::Purpose;
-use crate::leader::{EventContext, Leader};
+use crate::leader::groups::Groups;
+use crate::leader::proposals::{Proposals, Purpose};
+use crate::leader::settings::NodeSettings;
+use crate::leader::transactions::Transactions;
+use crate::leader::{EventContext, LeaderSettings};
 use crate::state::command::{Command, Expire};
 use crate::types::TopicPartition;
 
@@ -93,52 +97,94 @@ impl Expiry {
             self.last_worker_ms.insert(group.clone(), cx.now.wall_ms);
         }
     }
-}
 
-impl Leader {
-    /// Proposes the removal of expired state, if the check is due.
-    pub(in crate::leader) fn expire(&mut self, cx: &mut EventContext<'_>) {
-        if self.expiry.next_ms.is_none_or(|next_ms| next_ms > cx.now.mono_ms) {
+    /// Returns whether the check is due, and if so schedules the next.
+    pub fn begin_check(&mut self, now_ms: u64) -> bool {
+        let is_due = self.next_ms.is_some_and(|next_ms| next_ms <= now_ms);
+        if is_due {
+            self.next_ms = Some(now_ms + limits::EXPIRY_INTERVAL_MS);
+        }
+        is_due
+    }
+
+    /// Handles an expiry entry that was applied or, if `again` is false, discarded. Forgets the removed ids. If an
+    /// applied entry was full, schedules the next check at once.
+    pub fn expired(&mut self, cx: &EventContext<'_>, transactions: &mut Transactions, again: bool) {
+        if !again {
+            self.more.clear();
+        }
+        self.in_flight -= 1;
+        if self.in_flight > 0 {
             return;
         }
-        self.expiry.next_ms = Some(cx.now.mono_ms + limits::EXPIRY_INTERVAL_MS);
-        self.write_again(cx);
+        let more = std::mem::take(&mut self.more);
+        if !more.is_empty() {
+            self.due = Some(more);
+            self.next_ms = Some(cx.now.mono_ms);
+        }
+        let known = cx.machine.transactions();
+        for id in std::mem::take(&mut self.expiring) {
+            if known.get(&id).is_none() {
+                transactions.forget_if_idle(&id);
+            }
+        }
+    }
+}
+
+/// Proposes the removal of expired state.
+pub(in crate::leader) struct ExpiryHandler<'a> {
+    pub expiry: &'a mut Expiry,
+    pub proposals: &'a mut Proposals,
+    pub deletion_time: &'a mut DeletionTime,
+    pub transactions: &'a Transactions,
+    pub groups: &'a Groups,
+    pub node: &'a NodeSettings,
+    pub settings: &'a LeaderSettings,
+}
+
+impl ExpiryHandler<'_> {
+    /// Proposes to remove expired ids and offsets. Returns the time by which workers and receipts expire, or `None` if
+    /// they must stay for now.
+    #[must_use]
+    pub fn expire_ids(&mut self, cx: &mut EventContext<'_>) -> Option<i64> {
         if self.expiry.in_flight > 0 {
-            return;
+            return None;
         }
         let now_ms = self.deletion_time.at(cx.now);
         let due = self.expiry.due.take();
-        let is_paused = self.is_retention_paused(cx.machine);
+        let is_paused = self.node.is_retention_paused(cx.machine);
         let due = |kind| (kind == Kind::Excess || !is_paused) && due.as_ref().is_none_or(|due| due.contains(&kind));
         self.expiry.more.clear();
         if due(Kind::Producers) {
             let since = now_ms - self.settings.producer_id_expiration_ms;
-            self.propose_expired(cx, Kind::Producers, since, |leader, cx, since, list| Expire {
-                producers: leader.idle_producers(cx, since, list),
+            self.propose_expired(cx, Kind::Producers, since, |handler, cx, since, list| Expire {
+                producers: handler.idle_producers(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::TransactionalIds) {
             let since = now_ms - self.settings.transactional_id_expiration_ms;
-            self.propose_expired(cx, Kind::TransactionalIds, since, |leader, cx, since, list| Expire {
-                transactional_ids: leader.idle_transactional_ids(cx, since, list),
+            self.propose_expired(cx, Kind::TransactionalIds, since, |handler, cx, since, list| Expire {
+                transactional_ids: handler.idle_transactional_ids(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::Offsets) {
             let since = now_ms - self.settings.offsets_retention_ms;
-            self.propose_expired(cx, Kind::Offsets, since, |leader, cx, since, list| Expire {
-                offsets: leader.idle_offsets(cx, since, list),
+            self.propose_expired(cx, Kind::Offsets, since, |handler, cx, since, list| Expire {
+                offsets: handler.idle_offsets(cx, since, list),
                 ..Expire::default()
             });
         }
         if due(Kind::Excess) {
             self.propose_excess_producers(cx);
         }
-        if !is_paused {
-            self.forget_idle_workers(cx, now_ms);
-        }
-        if !is_paused && cx.machine.receipts().has_expired(now_ms) {
+        (!is_paused).then_some(now_ms)
+    }
+
+    /// Proposes to remove the receipts that have expired by this time.
+    pub fn expire_receipts(&mut self, cx: &mut EventContext<'_>, now_ms: i64) {
+        if cx.machine.receipts().has_expired(now_ms) {
             self.proposals.propose(cx, Command::ExpireReceipts(now_ms), Purpose::Nothing);
         }
     }
@@ -248,28 +294,5 @@ impl Leader {
         let Some((last_ms, ..)) = by_use.last().copied() else { return };
         let producers = by_use.into_iter().map(|(_, id, _)| id).collect();
         self.propose_expired(cx, Kind::Excess, last_ms + 1, |_, _, _, _| Expire { producers, ..Expire::default() });
-    }
-
-    /// Handles an expiry entry that was applied or, if `again` is false, discarded. Forgets the removed ids. If an
-    /// applied entry was full, schedules the next check at once.
-    pub(in crate::leader) fn expired(&mut self, cx: &EventContext<'_>, again: bool) {
-        if !again {
-            self.expiry.more.clear();
-        }
-        self.expiry.in_flight -= 1;
-        if self.expiry.in_flight > 0 {
-            return;
-        }
-        let more = std::mem::take(&mut self.expiry.more);
-        if !more.is_empty() {
-            self.expiry.due = Some(more);
-            self.expiry.next_ms = Some(cx.now.mono_ms);
-        }
-        let known = cx.machine.transactions();
-        for id in std::mem::take(&mut self.expiry.expiring) {
-            if known.get(&id).is_none() {
-                self.transactions.forget_if_idle(&id);
-            }
-        }
     }
 }

@@ -8,14 +8,16 @@
 //! A promotion deletes nothing by age. The source may count from a record's arrival, as Redpanda does, so a segment
 //! that was overdue at its topic's promotion ages from then on.
 
+use super::clock_guard::DeletionTime;
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
-use crate::leader::proposals::Purpose;
-use crate::leader::{Action, EventContext, Leader, LeaderSettings, Role};
+use crate::leader::proposals::{Proposals, Purpose};
+use crate::leader::settings::NodeSettings;
+use crate::leader::{EventContext, LeaderSettings};
 use crate::state::Machine;
 use crate::state::command::{Command, Trim};
 use crate::state::link::Promoted;
 use crate::state::topics::Topic;
-use crate::types::{Now, Offset, PartitionFacts, SegmentFacts};
+use crate::types::{Offset, PartitionFacts, SegmentFacts};
 
 const MINUTE_MS: i64 = 60_000;
 
@@ -76,16 +78,21 @@ impl LeaderSettings {
     }
 }
 
-impl Leader {
-    /// Proposes to delete the expired segments of these partitions, in entries of bounded size.
-    ///
-    /// A repeated proposal is harmless, because a log start offset only increases.
-    pub fn retain(&mut self, machine: &Machine, now: Now, facts: &[PartitionFacts]) -> Vec<Action> {
-        let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+/// Proposes to delete and to compact segments.
+pub(in crate::leader) struct RetentionHandler<'a> {
+    pub proposals: &'a mut Proposals,
+    pub deletion_time: &'a mut DeletionTime,
+    pub node: &'a NodeSettings,
+    pub settings: &'a LeaderSettings,
+}
+
+impl RetentionHandler<'_> {
+    /// Proposes new log start offsets, unless retention is paused.
+    pub fn retain(&mut self, cx: &mut EventContext<'_>, facts: &[PartitionFacts]) {
+        let (machine, now) = (cx.machine, cx.now);
         let now_ms = self.deletion_time.at(now);
-        if self.is_retention_paused(machine) {
-            return Vec::new();
+        if self.node.is_retention_paused(machine) {
+            return;
         }
         let trims: Vec<Trim> = facts.iter().filter_map(|of| self.due_trim(machine, now_ms, of)).collect();
         for part in trims.chunks(TRIMS_PER_ENTRY_MAX) {
@@ -93,9 +100,8 @@ impl Leader {
                 // The next check finds the rest.
                 break;
             }
-            self.proposals.propose(&mut cx, Command::TrimPartitions(part.to_vec()), Purpose::Nothing);
+            self.proposals.propose(cx, Command::TrimPartitions(part.to_vec()), Purpose::Nothing);
         }
-        cx.out
     }
 
     fn due_trim(&self, machine: &Machine, now_ms: i64, facts: &PartitionFacts) -> Option<Trim> {
@@ -147,9 +153,10 @@ pub(super) fn expired_to(segments: &[SegmentFacts], kept: RetentionLimits, now_m
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::leader::{Action, Leader};
     use crate::state::command::{Batch, ConfigChange, ConfigResource, Entry, NewTopic};
     use crate::types::record_batch::sample;
-    use crate::types::{LogIndex, Term, TopicId, TopicPartition};
+    use crate::types::{LogIndex, Now, Term, TopicId, TopicPartition};
 
     /// Segments of ten records each: (bytes, greatest timestamp).
     fn segments(of: &[(u64, i64)]) -> Vec<SegmentFacts> {

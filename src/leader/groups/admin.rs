@@ -15,11 +15,12 @@ use bytes::Bytes;
 
 use super::consumer::ConsumerGroup;
 use super::consumer_protocol;
+use super::handler::GroupHandler;
 use super::view::{GroupView, MemberView};
 use crate::config::limits;
+use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::{Command, DeletedOffsets};
 use crate::types::{Refusal, TopicPartition};
@@ -27,9 +28,9 @@ use crate::types::{Refusal, TopicPartition};
 /// State of a group that has offsets and nothing else.
 const EMPTY: &str = "Empty";
 
-impl Leader {
+impl GroupHandler<'_> {
     /// Routes a group administration request.
-    pub(in crate::leader) fn administer_groups(&mut self, cx: &mut EventContext<'_>, token: Token, request: Request) {
+    pub fn administer_groups(&mut self, cx: &mut EventContext<'_>, token: Token, request: Request) {
         match request {
             Request::ListGroups => {
                 let mut groups: Vec<ListedGroup> = self.groups.iter().map(listed).collect();

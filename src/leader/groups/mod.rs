@@ -20,6 +20,8 @@ mod classic;
 mod clients;
 pub mod consumer;
 pub(crate) mod consumer_protocol;
+pub(super) mod handler;
+pub(super) mod offset_fetch;
 pub(super) mod offsets;
 mod stored;
 mod stored_member;

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::leader::Leader;
+use super::Groups;
 
 /// The most expired members that are kept until the sequencer logs them.
 const EXPIRED_MAX: usize = 10_000;
@@ -49,10 +49,10 @@ pub(crate) struct ExpiredMember {
     pub cause: &'static str,
 }
 
-impl Leader {
+impl Groups {
     /// Takes the members that expired since the last call.
-    pub(crate) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
-        std::mem::take(&mut self.groups.shared.timers.expired)
+    pub(in crate::leader) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
+        std::mem::take(&mut self.shared.timers.expired)
     }
 }
 

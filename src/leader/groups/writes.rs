@@ -14,11 +14,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::Groups;
+use super::handler::GroupHandler;
 use super::timers::Timer;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Response, Token};
-use crate::leader::{Action, EventContext, Leader};
+use crate::leader::{Action, EventContext};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel, GroupChange};
 use crate::types::{Now, Refusal};
@@ -193,16 +194,16 @@ impl Groups {
     }
 }
 
-impl Leader {
+impl GroupHandler<'_> {
     /// Proposes what has changed in groups. Must follow every call that may change a group.
-    pub(in crate::leader) fn log_groups(&mut self, cx: &mut EventContext<'_>) {
+    pub fn log_groups(&mut self, cx: &mut EventContext<'_>) {
         while let Some(change) = self.groups.next_write(cx.machine, &mut cx.out) {
             self.propose_group_change(cx, change);
         }
     }
 
     /// Continues or completes the write whose entry was applied.
-    pub(in crate::leader) fn group_change_applied(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>) {
+    pub fn group_change_applied(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>) {
         if let Some(change) = self.groups.write_applied(group, &mut cx.out) {
             self.propose_group_change(cx, change);
         }

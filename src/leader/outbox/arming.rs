@@ -9,12 +9,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::flush::FlushHandler;
 use super::{Arming, Change, Fallback, MovedOn, Outbox, PendingArm, Taint, Worker, key, worker_id};
 use crate::config::limits;
-use crate::leader::groups::{Assigned, Synced};
-use crate::leader::proposals::Purpose;
+use crate::leader::groups::{Assigned, Groups, Synced};
+use crate::leader::produce::dedupe::Dedupe;
+use crate::leader::produce::sequences::Admission;
+use crate::leader::proposals::{Proposals, Purpose};
 use crate::leader::request::{Caller, ClientKey, OffsetFetch, Response, Token};
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::transactions::connections::EarlierTerms;
+use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, FusedArm, FusedForget, Outcome};
 use crate::types::{ConnectionId, LogIndex, TopicPartition};
@@ -24,9 +28,21 @@ fn named(machine: &Machine, of: &TopicPartition) -> Option<(String, i32)> {
     Some((machine.topics().get(of.topic)?.name.clone(), of.partition))
 }
 
-impl Leader {
+/// Arms and taints workers, and stages their records. It changes no group.
+pub(in crate::leader) struct OutboxHandler<'a> {
+    pub outbox: &'a mut Outbox,
+    pub proposals: &'a mut Proposals,
+    pub admission: &'a mut Admission,
+    pub dedupe: &'a mut Dedupe,
+    pub earlier_terms: &'a mut EarlierTerms,
+    pub stats: &'a mut LeaderStats,
+    pub groups: &'a Groups,
+    pub settings: &'a LeaderSettings,
+}
+
+impl OutboxHandler<'_> {
     /// Processes an OffsetFetch that is about to be answered. Returns true if its response must wait for an arming.
-    pub(in crate::leader) fn outbox_fetch(
+    pub fn outbox_fetch(
         &mut self,
         cx: &mut EventContext<'_>,
         caller: &Caller,
@@ -34,11 +50,11 @@ impl Leader {
         request: &OffsetFetch,
         response: &Response,
     ) -> bool {
-        let named = self.is_outbox(&caller.client_id);
+        let named = self.settings.outbox.may_arm(&caller.client_id);
         if !named && self.outbox.workers.is_empty() {
             return false;
         }
-        self.inherit_taint(cx.now.mono_ms, caller, &request.group);
+        self.outbox.inherit_taint(cx.now.mono_ms, caller, &request.group);
         let key = key(caller);
         let known = self.outbox.workers.contains_key(&key);
         let whole = matches!(response, Response::Offsets(offsets) if offsets.iter().all(|(_, part)| part.is_ok()));
@@ -72,13 +88,13 @@ impl Leader {
                     return false;
                 }
                 if self.outbox.workers.len() >= limits::OUTBOX_WORKERS_MAX {
-                    self.fall_back(cx, &key, Fallback::TooMany);
+                    self.outbox.fall_back(cx, &key, Fallback::TooMany);
                     return false;
                 }
                 let worker = Worker::new(request.group.clone(), synced.host.clone(), synced.session_timeout_ms);
                 self.outbox.insert(key.clone(), worker);
             }
-            if self.has_fetched_all(cx, &key, &member, &synced.assigned, request) {
+            if self.outbox.has_fetched_all(cx, &key, &member, &synced.assigned, request) {
                 ready = Some((member, synced));
             }
         }
@@ -120,36 +136,8 @@ impl Leader {
         if itself && worker.mid_batch_fetches.0 <= limits::OUTBOX_ASKED_IN_A_ROW_MAX {
             self.taint(cx, key, Taint::AskedAgain);
         } else {
-            self.flush(cx, key);
+            self.flush_handler().flush(cx, key);
         }
-    }
-
-    /// Records the partitions that a member fetched. Returns whether it has fetched its whole assignment.
-    fn has_fetched_all(
-        &mut self,
-        cx: &EventContext<'_>,
-        key: &ClientKey,
-        member: &Arc<str>,
-        assigned: &Assigned,
-        request: &OffsetFetch,
-    ) -> bool {
-        let Some(worker) = self.outbox.workers.get_mut(key) else { return false };
-        let fetched = worker.fetched.entry(member.clone()).or_default();
-        match &request.partitions {
-            None => fetched.clone_from(assigned),
-            Some(partitions) => {
-                let named = partitions.iter().filter_map(|of| named(cx.machine, of));
-                fetched.extend(named.filter(|one| assigned.contains(one)));
-            }
-        }
-        let all = !assigned.is_empty() && assigned.is_subset(fetched);
-        if all && !worker.notified.is_empty() {
-            worker.rewound.insert(member.clone());
-            if worker.joined_there.contains(member) {
-                worker.cleared.insert(member.clone());
-            }
-        }
-        all
     }
 
     /// Proposes the arming; the OffsetFetch waits for it.
@@ -187,16 +175,18 @@ impl Leader {
         true
     }
 
-    /// Handles a FusedArm that was applied at the given index or, for `None`, was discarded or timed out.
-    pub(in crate::leader) fn arm_settled(
+    /// Handles a FusedArm that was applied at the given index or, for `None`, was discarded or timed out. Returns the
+    /// OffsetFetch that waited for it.
+    #[must_use]
+    pub fn arm_settled(
         &mut self,
         cx: &mut EventContext<'_>,
         key: &ClientKey,
         ticket: Ticket,
         applied: Option<(LogIndex, Outcome)>,
-    ) {
-        let Some(worker) = self.outbox.workers.get_mut(key) else { return };
-        let Some(pending_arm) = worker.pending_arm.take_if(|pending_arm| pending_arm.ticket == ticket) else { return };
+    ) -> Option<(Token, OffsetFetch)> {
+        let worker = self.outbox.workers.get_mut(key)?;
+        let pending_arm = worker.pending_arm.take_if(|pending_arm| pending_arm.ticket == ticket)?;
         let (group, incarnation) = (worker.group.clone(), worker.incarnation);
         let alone = self.groups.live(key).eq([&(group.clone(), pending_arm.member.clone())]);
         match applied {
@@ -218,25 +208,17 @@ impl Leader {
             }
             // The log has it as armed, but its membership changed meanwhile. Nothing was staged yet.
             Some((_, Outcome::Fused(Ok(())))) => self.disarm_idle(cx, key),
-            Some((_, Outcome::Fused(Err(_)))) => self.fall_back(cx, key, Fallback::TooMany),
+            Some((_, Outcome::Fused(Err(_)))) => self.outbox.fall_back(cx, key, Fallback::TooMany),
             Some(_) | None => {}
         }
-        if let Some((token, request)) = pending_arm.fetch {
-            let response = self.fetched(cx, &request);
-            cx.reply(token, response);
-        }
+        pending_arm.fetch
     }
 
     /// Processes a join. A second live member makes the worker ambiguous, which stops staging.
     ///
     /// The existing stage waits until the first member commits or is removed. If the second member is a restart of a
     /// killed worker, it gets no partitions before that.
-    pub(in crate::leader) fn outbox_joined(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        caller: &Caller,
-        member: Option<&Arc<str>>,
-    ) {
+    pub fn outbox_joined(&mut self, cx: &mut EventContext<'_>, caller: &Caller, member: Option<&Arc<str>>) {
         if self.outbox.workers.is_empty() {
             return;
         }
@@ -259,7 +241,7 @@ impl Leader {
 
     /// Flushes the stage, and from then on serves the worker like any other client.
     pub(super) fn become_ambiguous(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
-        self.flush(cx, key);
+        self.flush_handler().flush(cx, key);
         self.stage_no_more(cx, key);
     }
 
@@ -274,7 +256,7 @@ impl Leader {
 
     /// Flushes the stage and stops staging under this arming. Until the flush is applied, any commit depends on it.
     pub(super) fn write_out(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
-        self.flush(cx, key);
+        self.flush_handler().flush(cx, key);
         self.end_staging(cx, key);
     }
 
@@ -288,7 +270,7 @@ impl Leader {
     /// Ends an ambiguous arming once all its acknowledged records are applied. Also removes the worker from the
     /// replicated state, so that the next leader does not taint it. A tainted worker stays there, because one of its
     /// processes may not have been notified.
-    pub(super) fn disarm_idle(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+    fn disarm_idle(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         let stages = worker.arming.as_ref().is_some_and(|arming| arming.ordered != Some(Fallback::Ambiguous));
         if stages || worker.is_open() || worker.pending_arm.is_some() {
@@ -304,7 +286,7 @@ impl Leader {
 
     /// Proposes to remove workers that have been idle for `transactional.id.expiration.ms`, and forgets those that the
     /// replicated state no longer has.
-    pub(in crate::leader) fn forget_idle_workers(&mut self, cx: &mut EventContext<'_>, now_ms: i64) {
+    pub fn forget_idle_workers(&mut self, cx: &mut EventContext<'_>, now_ms: i64) {
         let armed = cx.machine.outbox();
         let gone = |(key, worker): &(&ClientKey, &Worker)| {
             let tainted_alone = worker.pending_arm.is_none() && worker.arming.is_none() && worker.in_flight.is_empty();
@@ -312,7 +294,7 @@ impl Leader {
         };
         let gone: Vec<ClientKey> = self.outbox.workers.iter().filter(gone).map(|(key, _)| key.clone()).collect();
         gone.iter().for_each(|key| self.outbox.remove(key));
-        self.produces.admission.forget_gaps(cx.machine);
+        self.admission.forget_gaps(cx.machine);
         let idle_since_ms = now_ms - self.settings.transactional_id_expiration_ms;
         let mut bytes = 0;
         let idle = armed.iter().filter(|(id, armed)| {
@@ -335,14 +317,14 @@ impl Leader {
     }
 
     /// Updates a group's workers after a new assignment or the removal of members.
-    pub(in crate::leader) fn update_workers(&mut self, cx: &mut EventContext<'_>, group: &str) {
+    pub fn update_workers(&mut self, cx: &mut EventContext<'_>, group: &str) {
         let Some(keys) = self.outbox.by_group.get(group) else { return };
         for key in keys.clone() {
             self.update_worker(cx, &key);
         }
     }
 
-    pub(super) fn update_worker(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
+    pub fn update_worker(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
         let live: BTreeSet<Arc<str>> = self.groups.live(key).map(|(_, member)| member.clone()).collect();
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         worker.retain_members(|member| live.contains(member));
@@ -367,5 +349,39 @@ impl Leader {
         if live.is_empty() && self.outbox.workers.get(key).is_some_and(Worker::is_idle) {
             self.outbox.remove(key);
         }
+    }
+
+    pub(super) fn flush_handler(&mut self) -> FlushHandler<'_> {
+        FlushHandler { outbox: self.outbox, proposals: self.proposals, dedupe: self.dedupe, stats: self.stats }
+    }
+}
+
+impl Outbox {
+    /// Records the partitions that a member fetched. Returns whether it has fetched its whole assignment.
+    fn has_fetched_all(
+        &mut self,
+        cx: &EventContext<'_>,
+        key: &ClientKey,
+        member: &Arc<str>,
+        assigned: &Assigned,
+        request: &OffsetFetch,
+    ) -> bool {
+        let Some(worker) = self.workers.get_mut(key) else { return false };
+        let fetched = worker.fetched.entry(member.clone()).or_default();
+        match &request.partitions {
+            None => fetched.clone_from(assigned),
+            Some(partitions) => {
+                let named = partitions.iter().filter_map(|of| named(cx.machine, of));
+                fetched.extend(named.filter(|one| assigned.contains(one)));
+            }
+        }
+        let all = !assigned.is_empty() && assigned.is_subset(fetched);
+        if all && !worker.notified.is_empty() {
+            worker.rewound.insert(member.clone());
+            if worker.joined_there.contains(member) {
+                worker.cleared.insert(member.clone());
+            }
+        }
+        all
     }
 }

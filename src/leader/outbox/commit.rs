@@ -4,17 +4,45 @@
 
 use std::sync::Arc;
 
+use super::arming::OutboxHandler;
+use super::flush::FlushHandler;
 use super::{Arming, Change, Commit, Fallback, InFlight, MovedOn, Outbox, Taint, key};
 use crate::config::limits;
-use crate::leader::groups::offsets::ValidatedOffsets;
+use crate::leader::groups::Groups;
+use crate::leader::groups::offsets::{Commits, Fetches, ValidatedOffsets, validate_offsets};
+use crate::leader::produce::Produces;
+use crate::leader::proposals::Proposals;
 use crate::leader::request::{Caller, ClientKey, OffsetCommit, OffsetFetch, Response, Token};
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::transactions::connections::EarlierTerms;
+use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::{GroupOffsets, Outcome};
 use crate::types::{ConnectionId, Refusal, TopicPartition};
 
-impl Leader {
+/// What must follow the result of a worker's entry, in this order.
+#[derive(Default)]
+#[must_use]
+pub(in crate::leader) struct FusedEnded {
+    /// It was a commit, so OffsetFetches may have waited for it, and its group may have changed.
+    pub was_commit: bool,
+    /// It was written, so its worker may be idle.
+    pub is_written: bool,
+}
+
+/// Decides the commits of workers, and expels the members of tainted ones.
+pub(in crate::leader) struct FusedCommitHandler<'a> {
+    pub outbox: &'a mut Outbox,
+    pub proposals: &'a mut Proposals,
+    pub produces: &'a mut Produces,
+    pub groups: &'a mut Groups,
+    pub commits: &'a mut Commits,
+    pub earlier_terms: &'a mut EarlierTerms,
+    pub stats: &'a mut LeaderStats,
+    pub settings: &'a LeaderSettings,
+}
+
+impl FusedCommitHandler<'_> {
     /// Handles a worker's OffsetCommit. Returns the request if it is to be served like any other client's.
-    pub(in crate::leader) fn outbox_commit(
+    pub fn outbox_commit(
         &mut self,
         cx: &mut EventContext<'_>,
         caller: &Caller,
@@ -24,7 +52,7 @@ impl Leader {
         if self.outbox.workers.is_empty() {
             return Some(request);
         }
-        self.inherit_taint(cx.now.mono_ms, caller, &request.member.group);
+        self.outbox.inherit_taint(cx.now.mono_ms, caller, &request.member.group);
         let key = key(caller);
         let Some(worker) = self.outbox.workers.get_mut(&key) else { return Some(request) };
         let member = &request.member;
@@ -77,7 +105,7 @@ impl Leader {
             if !worker.is_open() {
                 return Some(request);
             }
-            self.become_ambiguous(cx, &key);
+            self.outbox_handler().become_ambiguous(cx, &key);
         }
         self.commit_fused(cx, &key, caller.connection, token, request);
         None
@@ -97,28 +125,17 @@ impl Leader {
         let has_records = armed && self.outbox.workers.get(&key).is_some_and(|worker| worker.stage.is_some());
         let checked = self.groups.check_offset_commit(cx.now, member, request.offsets.iter().map(|write| write.of));
         // The client may have lost a partition in a background rejoin. Its next owner produces those records too.
-        let lost = has_records && self.commits_what_it_lost(cx, &key, request);
+        let lost = has_records && self.outbox.commits_what_it_lost(cx, &key, request);
         let Err(refusal) = (if lost { Err(Refusal::UnknownMemberId) } else { checked }) else { return true };
         if has_records {
             // After other errors the application might just commit again. UNKNOWN_MEMBER_ID forces a rewind.
-            self.taint(cx, &key, Taint::CommitRefused);
+            self.outbox_handler().taint(cx, &key, Taint::CommitRefused);
             self.notify_and_evict(cx, &key, caller.connection, (&member.group, &member.member_id));
             cx.reply_applied(token, Response::Refused(Refusal::UnknownMemberId));
         } else {
             cx.reply(token, Response::Refused(refusal));
         }
         false
-    }
-
-    /// Returns whether a worker commits a partition that it lost during this arming. Clients that commit every
-    /// partition they ever owned have to rewind once because of this.
-    fn commits_what_it_lost(&self, cx: &EventContext<'_>, key: &ClientKey, request: &OffsetCommit) -> bool {
-        let Some(arming) = self.outbox.workers.get(key).and_then(|worker| worker.arming.as_ref()) else { return false };
-        let is_lost = |of: TopicPartition| {
-            let topic = cx.machine.topics().get(of.topic);
-            topic.is_some_and(|topic| arming.lost.contains(&(topic.name.clone(), of.partition)))
-        };
-        request.offsets.iter().any(|write| is_lost(write.of))
     }
 
     /// Records a notification and expels the committing member. If that is not a live member, the commit may come from
@@ -162,7 +179,7 @@ impl Leader {
                 worker.moved_on = MovedOn::Renotified;
             }
             if worker.arming.as_ref().is_some_and(|arming| arming.member == *committer.1) {
-                self.write_out(cx, key);
+                self.outbox_handler().write_out(cx, key);
             }
         } else if !worker.arming.as_ref().is_some_and(keeps) {
             worker.arming = None;
@@ -174,13 +191,23 @@ impl Leader {
                 worker.rewound.clear();
                 worker.cleared.clear();
             }
-            self.drop_stage(cx, key);
+            self.outbox_handler().drop_stage(cx, key);
         }
         for (group, member) in members {
             self.groups.evict(cx.machine, cx.now, &group, &[member], &mut cx.out);
         }
         self.outbox.stats.evictions += 1;
         Outbox::note(cx, key, Change::Evicted);
+    }
+
+    /// Expels the loaded members of the workers that [`Outbox::taint_all`] found. They rejoin at their next heartbeat
+    /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch
+    /// twice.
+    pub fn expel_tainted(&mut self, cx: &mut EventContext<'_>) {
+        let members: Vec<_> = self.outbox.workers.keys().flat_map(|key| self.groups.live(key)).cloned().collect();
+        for (group, member) in members {
+            self.groups.evict(cx.machine, cx.now, &group, &[member], &mut cx.out);
+        }
     }
 
     /// Proposes offsets and stage as one entry.
@@ -192,21 +219,22 @@ impl Leader {
         token: Token,
         request: OffsetCommit,
     ) {
-        let Some(ValidatedOffsets { group, offsets, refused, bytes }) = self.validate_offsets(cx, token, request)
+        let Some(ValidatedOffsets { group, offsets, refused, bytes }) =
+            validate_offsets(cx, self.settings, token, request)
         else {
             return;
         };
         let staged = self.outbox.workers.get(key).and_then(|worker| worker.stage.as_ref());
         if staged.is_some_and(|stage| stage.bytes + bytes > limits::ENTRY_BYTES_MAX) {
-            self.flush(cx, key);
+            self.flush_handler().flush(cx, key);
         }
         let stage = self.outbox.take_stage(key);
         let partitions = offsets.iter().map(|write| write.of).collect();
         let offsets = GroupOffsets { group: group.to_string(), offsets };
-        let Some(ticket) = self.propose_fused(cx, key, stage, Some(offsets)) else { return };
+        let Some(ticket) = self.flush_handler().propose_fused(cx, key, stage, Some(offsets)) else { return };
         self.groups.hold(&group);
         self.outbox.list(key, &group);
-        self.offsets.commits.proposed(&group, ticket);
+        self.commits.proposed(&group, ticket);
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         if let Some(arming) = worker.arming.as_mut() {
             arming.ordered.take_if(|why| *why == Fallback::OverCap);
@@ -217,15 +245,15 @@ impl Leader {
     }
 
     /// Handles an applied entry of a worker.
-    pub(in crate::leader) fn fused_applied(
+    pub fn fused_applied(
         &mut self,
         cx: &mut EventContext<'_>,
         key: &ClientKey,
         ticket: Ticket,
         outcome: &Outcome,
-    ) {
+    ) -> FusedEnded {
         let Outcome::Fused(result) = outcome else { unreachable!("the outcome matches the command") };
-        let Some(entry) = self.take_entry(key, ticket) else { return };
+        let Some(entry) = self.outbox.take_entry(key, ticket) else { return FusedEnded::default() };
         if result.is_err() {
             return self.fused_lost(cx, key, ticket, entry, true);
         }
@@ -233,32 +261,31 @@ impl Leader {
             self.produces.admission.settled(cx.machine, stage);
             self.outbox.stats.committed += u64::from(entry.commit.is_some());
         }
-        if let Some(commit) = entry.commit {
+        if let Some(commit) = &entry.commit {
             if let Some(token) = commit.token {
                 let parts = commit.refused.iter().map(|refused| refused.map_or(Ok(()), Err)).collect();
                 cx.reply_applied(token, Response::Parts(parts));
             }
             self.commit_settled(cx, &commit.group, ticket);
         }
-        self.update_worker(cx, key);
+        FusedEnded { was_commit: entry.commit.is_some(), is_written: true }
     }
 
     /// Handles an entry of a worker that will never be applied.
-    pub(in crate::leader) fn fused_discarded(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) {
-        if let Some(entry) = self.take_entry(key, ticket) {
-            self.fused_lost(cx, key, ticket, entry, false);
-        }
+    pub fn fused_discarded(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) -> FusedEnded {
+        let Some(entry) = self.outbox.take_entry(key, ticket) else { return FusedEnded::default() };
+        self.fused_lost(cx, key, ticket, entry, false)
     }
 
     /// Handles an entry that timed out. The client retries its commit, and the new entry depends on this one.
-    pub(in crate::leader) fn fused_timed_out(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) {
+    pub fn fused_timed_out(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, ticket: Ticket) -> Fetches {
         let entry = self.outbox.workers.get_mut(key).and_then(|worker| worker.in_flight.get_mut(&ticket));
-        let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) else { return };
+        let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) else { return Fetches::Unaffected };
         if let Some(token) = commit.token.take() {
             cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
-        self.offsets.commits.timed_out(ticket);
-        self.answer_fetches(cx);
+        self.commits.timed_out(ticket);
+        Fetches::Retry
     }
 
     /// Handles an entry that was refused or discarded. Its acknowledged records are lost.
@@ -269,15 +296,15 @@ impl Leader {
         ticket: Ticket,
         entry: InFlight,
         refused: bool,
-    ) {
+    ) -> FusedEnded {
         if let Some(stage) = entry.stage {
             self.produces.admission.dropped(cx.machine, stage);
         }
         let is_current = self.outbox.workers.get(key).is_some_and(|worker| worker.incarnation == entry.incarnation);
         if is_current {
-            self.taint(cx, key, Taint::EntryLost);
+            self.outbox_handler().taint(cx, key, Taint::EntryLost);
         }
-        let Some(commit) = entry.commit else { return };
+        let Some(commit) = entry.commit else { return FusedEnded::default() };
         if let Some(token) = commit.token {
             // This response is the notification, also if an earlier entry caused the taint.
             let worker = self.outbox.workers.get(key);
@@ -292,22 +319,56 @@ impl Leader {
             }
         }
         self.commit_settled(cx, &commit.group, ticket);
+        FusedEnded { was_commit: true, is_written: false }
     }
 
     fn commit_settled(&mut self, cx: &mut EventContext<'_>, group: &Arc<str>, ticket: Ticket) {
-        self.offsets.commits.settled(group, ticket);
+        self.commits.settled(group, ticket);
         self.groups.release(cx.now, group, &mut cx.out);
-        self.answer_fetches(cx);
-        self.follow_groups(cx);
+    }
+
+    fn flush_handler(&mut self) -> FlushHandler<'_> {
+        FlushHandler {
+            outbox: self.outbox,
+            proposals: self.proposals,
+            dedupe: &mut self.produces.dedupe,
+            stats: self.stats,
+        }
+    }
+
+    fn outbox_handler(&mut self) -> OutboxHandler<'_> {
+        OutboxHandler {
+            outbox: self.outbox,
+            proposals: self.proposals,
+            admission: &mut self.produces.admission,
+            dedupe: &mut self.produces.dedupe,
+            earlier_terms: self.earlier_terms,
+            stats: self.stats,
+            groups: self.groups,
+            settings: self.settings,
+        }
+    }
+}
+
+impl Outbox {
+    /// Returns whether a worker commits a partition that it lost during this arming. Clients that commit every
+    /// partition they ever owned have to rewind once because of this.
+    fn commits_what_it_lost(&self, cx: &EventContext<'_>, key: &ClientKey, request: &OffsetCommit) -> bool {
+        let Some(arming) = self.workers.get(key).and_then(|worker| worker.arming.as_ref()) else { return false };
+        let is_lost = |of: TopicPartition| {
+            let topic = cx.machine.topics().get(of.topic);
+            topic.is_some_and(|topic| arming.lost.contains(&(topic.name.clone(), of.partition)))
+        };
+        request.offsets.iter().any(|write| is_lost(write.of))
     }
 
     fn take_entry(&mut self, key: &ClientKey, ticket: Ticket) -> Option<InFlight> {
-        let worker = self.outbox.workers.get_mut(key)?;
+        let worker = self.workers.get_mut(key)?;
         let entry = worker.in_flight.remove(&ticket)?;
         if let Some(commit) = &entry.commit {
             let mut others = worker.in_flight.values().filter_map(|other| other.commit.as_ref());
             if worker.group != commit.group && others.all(|other| other.group != commit.group) {
-                self.outbox.unlist(key, &commit.group);
+                self.unlist(key, &commit.group);
             }
         }
         Some(entry)
@@ -315,10 +376,10 @@ impl Leader {
 
     /// Returns whether a worker's commit of any of these offsets, with a ticket up to `last`, is in flight, and whether
     /// one has timed out.
-    pub(in crate::leader) fn fused_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {
+    pub fn fused_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {
         let requested = |of: &TopicPartition| request.partitions.as_ref().is_none_or(|wanted| wanted.contains(of));
-        let workers = self.outbox.by_group.get(&request.group).into_iter().flatten();
-        let workers = workers.filter_map(|key| self.outbox.workers.get(key));
+        let workers = self.by_group.get(&request.group).into_iter().flatten();
+        let workers = workers.filter_map(|key| self.workers.get(key));
         let entries = workers.flat_map(|worker| worker.in_flight.range(..=last));
         let commits = entries.filter_map(|(_, entry)| entry.commit.as_ref());
         let commits = commits.filter(|commit| commit.group == request.group && commit.partitions.iter().any(requested));

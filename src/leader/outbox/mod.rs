@@ -31,12 +31,13 @@
 //! The entries of one arming are numbered, and are applied in that order or not at all (`state/outbox.rs`). Only the
 //! armings are replicated. A new leader treats every armed worker as tainted and expels its members.
 //!
-//! `arming` starts and ends armings, `produce` handles Produce and flushes, `producers` detects late requests, `commit`
-//! handles OffsetCommit and proposal results, and `events` has the log events and metrics.
+//! `arming` starts and ends armings, `produce` handles Produce, `flush` writes stages, `producers` detects late
+//! requests, `commit` handles OffsetCommit and proposal results, and `events` has the log events and metrics.
 
-mod arming;
-mod commit;
+pub(super) mod arming;
+pub(super) mod commit;
 mod events;
+pub(super) mod flush;
 mod produce;
 mod producers;
 
@@ -45,31 +46,14 @@ use std::sync::Arc;
 
 use super::groups::Assigned;
 use super::request::{Caller, ClientKey, OffsetFetch, Token};
-use super::{Action, EventContext, Leader, Ticket};
+pub use super::settings::OutboxSettings;
+use super::{Action, EventContext, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Batch, Gap, WorkerId};
 use crate::types::{ConnectionId, LogIndex, Refusal, TopicPartition};
-
 pub use events::{Change, Fallback, OutboxNote, OutboxStats, Taint};
 pub(super) use produce::ProduceMode;
-
-/// Settings of the fused outbox.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OutboxSettings {
-    /// `outbox.fused.enabled`.
-    pub fused: bool,
-    /// `outbox.fused.prefix`.
-    pub prefix: Arc<str>,
-    /// `outbox.fused.flush.ms`.
-    pub flush_ms: u64,
-}
-
-impl Default for OutboxSettings {
-    fn default() -> Self {
-        Self { fused: false, prefix: "outbox.".into(), flush_ms: 1_000 }
-    }
-}
 
 /// Batches that were acknowledged and are in no entry yet.
 #[derive(Debug)]
@@ -371,11 +355,9 @@ impl Outbox {
     fn note(cx: &mut EventContext<'_>, key: &ClientKey, change: Change) {
         cx.out.push(Action::Note(OutboxNote { client_id: Arc::clone(&key.1), change }));
     }
-}
 
-impl Leader {
     /// Taints every worker that was armed in an earlier term. Called when a term starts.
-    pub(super) fn taint_all(&mut self, machine: &Machine, now_ms: u64) {
+    pub fn taint_all(&mut self, machine: &Machine, now_ms: u64) {
         for (id, armed) in machine.outbox().iter() {
             let (group, host) = (armed.group.as_str().into(), armed.host.as_str().into());
             let mut worker = Worker::new(group, host, armed.session_timeout_ms);
@@ -383,7 +365,7 @@ impl Leader {
             worker.taint = Some(Taint::TermChanged);
             worker.drop_for_a_while(now_ms);
             worker.note_loss(now_ms);
-            self.outbox.insert((id.principal.as_str().into(), id.client_id.as_str().into()), worker);
+            self.insert((id.principal.as_str().into(), id.client_id.as_str().into()), worker);
         }
     }
 
@@ -391,9 +373,9 @@ impl Leader {
     /// are lost or not written yet. It may be the same process, and its commit would otherwise cover those records.
     fn inherit_taint(&mut self, now_ms: u64, caller: &Caller, group: &Arc<str>) {
         let key = key(caller);
-        let keys = self.outbox.by_group.get(group).filter(|_| !self.outbox.workers.contains_key(&key));
+        let keys = self.by_group.get(group).filter(|_| !self.workers.contains_key(&key));
         let namesakes = keys.into_iter().flatten().filter(|(_, client_id)| *client_id == caller.client_id);
-        let mut workers = namesakes.filter_map(|key| self.outbox.workers.get(key));
+        let mut workers = namesakes.filter_map(|key| self.workers.get(key));
         let Some(former) = workers.find(|worker| worker.is_open() || !worker.has_no_recent_loss(now_ms)) else {
             return;
         };
@@ -403,25 +385,14 @@ impl Leader {
         if former.is_open() {
             worker.note_loss(now_ms);
         }
-        self.outbox.insert(key, worker);
-    }
-
-    /// Expels the loaded members of the workers that [`Leader::taint_all`] found. They rejoin at their next heartbeat
-    /// and are armed again. Otherwise an idle worker would stay unarmed until its next commit, and write that batch
-    /// twice.
-    pub(super) fn expel_tainted(&mut self, cx: &mut EventContext<'_>) {
-        let members: Vec<_> = self.outbox.workers.keys().flat_map(|key| self.groups.live(key)).cloned().collect();
-        for (group, member) in members {
-            self.groups.evict(cx.machine, cx.now, &group, &[member], &mut cx.out);
-        }
-        self.follow_groups(cx);
+        self.insert(key, worker);
     }
 
     /// Drops all workers at the end of a term. Returns the waiting requests, each with its refusal.
-    pub(super) fn end_outbox(&mut self) -> Vec<(Token, Refusal)> {
-        let stats = self.outbox.stats;
-        let ended = std::mem::take(&mut self.outbox);
-        self.outbox.stats = stats;
+    pub fn end_term(&mut self) -> Vec<(Token, Refusal)> {
+        let stats = self.stats;
+        let ended = std::mem::take(self);
+        self.stats = stats;
         let workers = ended.workers.into_values();
         let waits = |worker: Worker| {
             let fetch = worker
@@ -435,28 +406,23 @@ impl Leader {
     }
 
     /// Returns counters and gauges for metrics.
-    pub fn outbox_stats(&self) -> OutboxStats {
-        let armed = self.outbox.workers.values().filter(|worker| worker.arming.is_some()).count();
-        OutboxStats { armed: armed as u64, staged_bytes: self.outbox.staged_bytes as u64, ..self.outbox.stats }
+    pub fn stats(&self) -> OutboxStats {
+        let armed = self.workers.values().filter(|worker| worker.arming.is_some()).count();
+        OutboxStats { armed: armed as u64, staged_bytes: self.staged_bytes as u64, ..self.stats }
     }
 
     /// Counts that a worker is served like any other client, and logs the reason if it has changed.
     fn fall_back(&mut self, cx: &mut EventContext<'_>, key: &ClientKey, why: Fallback) {
-        self.outbox.stats.fallbacks[why as usize] += 1;
-        if let Some(worker) = self.outbox.workers.get_mut(key)
+        self.stats.fallbacks[why as usize] += 1;
+        if let Some(worker) = self.workers.get_mut(key)
             && worker.noted.replace(why) != Some(why)
         {
             Outbox::note(cx, key, Change::Ordered(why));
         }
     }
 
-    /// Returns whether this client is a worker, or may become one.
-    pub(crate) fn is_worker(&self, caller: &Caller) -> bool {
-        self.is_outbox(&caller.client_id) || self.outbox.workers.contains_key(&key(caller))
-    }
-
-    /// Returns whether a client with this id may be armed.
-    fn is_outbox(&self, client_id: &str) -> bool {
-        self.settings.outbox.fused && client_id.starts_with(&*self.settings.outbox.prefix)
+    /// Returns whether this client is a worker.
+    pub fn is_worker(&self, caller: &Caller) -> bool {
+        self.workers.contains_key(&key(caller))
     }
 }

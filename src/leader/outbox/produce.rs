@@ -1,18 +1,16 @@
-//! Handles a worker's Produce, and flushes stages.
+//! Handles a worker's Produce.
 //!
 //! A batch is staged and acknowledged, acknowledged and dropped, or served like any other client's. A stage is flushed
-//! when it exceeds a size limit or waits too long for its commit.
+//! when it exceeds a size limit.
 
-use std::sync::Arc;
-
+use super::arming::OutboxHandler;
 use super::producers::Sender;
-use super::{Change, Fallback, InFlight, MovedOn, Outbox, Stage, Taint, Worker, key, worker_id};
+use super::{Change, Fallback, MovedOn, Outbox, Stage, Taint, Worker, key};
 use crate::config::limits;
+use crate::leader::EventContext;
 use crate::leader::produce::sequences::{Admitted, staged};
-use crate::leader::proposals::Purpose;
 use crate::leader::request::{Acked, Caller, ClientKey, Produce};
-use crate::leader::{EventContext, Leader, Ticket};
-use crate::state::command::{Batch, Command, Fused, GroupOffsets};
+use crate::state::command::Batch;
 use crate::types::{RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// How a Produce is served.
@@ -48,27 +46,22 @@ impl Worker {
     }
 }
 
-impl Leader {
+impl OutboxHandler<'_> {
     /// Decides how a Produce is served.
-    pub(in crate::leader) fn produce_mode(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        caller: &Caller,
-        request: &Produce,
-    ) -> ProduceMode {
-        let named = self.is_outbox(&caller.client_id);
+    pub fn produce_mode(&mut self, cx: &mut EventContext<'_>, caller: &Caller, request: &Produce) -> ProduceMode {
+        let named = self.settings.outbox.may_arm(&caller.client_id);
         if !named && self.outbox.workers.is_empty() {
             return ProduceMode::Plain;
         }
         let key = key(caller);
         let Some(worker) = self.outbox.workers.get_mut(&key) else {
             if named {
-                self.fall_back(cx, &key, Fallback::NotArmed);
+                self.outbox.fall_back(cx, &key, Fallback::NotArmed);
             }
             return ProduceMode::Plain;
         };
         if worker.host != caller.host {
-            self.fall_back(cx, &key, Fallback::OtherProducer);
+            self.outbox.fall_back(cx, &key, Fallback::OtherProducer);
             return ProduceMode::Plain;
         }
         let producer = request.batches.first().and_then(|(_, batch)| batch.producer());
@@ -84,8 +77,8 @@ impl Leader {
             Some(None) => ProduceMode::Stage(key.clone()),
             Some(Some(why)) => {
                 // The staged batches must be written before this one.
-                self.flush(cx, &key);
-                self.fall_back(cx, &key, why);
+                self.flush_handler().flush(cx, &key);
+                self.outbox.fall_back(cx, &key, why);
                 return served;
             }
             None if drops => ProduceMode::Drop(key.clone()),
@@ -97,7 +90,7 @@ impl Leader {
                 } else {
                     Fallback::NotArmed
                 };
-                self.fall_back(cx, &key, why);
+                self.outbox.fall_back(cx, &key, why);
                 return served;
             }
         };
@@ -119,19 +112,21 @@ impl Leader {
             Sender::Current => {}
             Sender::NewEpoch => self.taint(cx, key, Taint::AskedAgain),
             // A taint would fail every batch of a worker that opens a second producer for each.
-            Sender::NewProducer => self.flush(cx, key),
+            Sender::NewProducer => self.flush_handler().flush(cx, key),
         }
         sender == Sender::NewEpoch
     }
 
     /// Stages or drops a batch and returns its result. Returns `None` if it is served like any other client's.
-    pub(in crate::leader) fn stage_or_drop(
+    /// `txn_bytes` is the part of the memory budget that transactions use.
+    pub fn stage_or_drop(
         &mut self,
         cx: &mut EventContext<'_>,
         mode: &ProduceMode,
         at: TopicPartition,
         batch: &RecordBatch,
         keys: Option<&SentKeys>,
+        txn_bytes: usize,
     ) -> Option<Result<Acked, Refusal>> {
         let (key, stages, mut drops) = match mode {
             ProduceMode::Plain | ProduceMode::Late => return None,
@@ -141,14 +136,14 @@ impl Leader {
         };
         let of_earlier_term = self.outbox.workers.get(key)?.of_earlier_term;
         let now = (cx.term, cx.now.mono_ms);
-        if of_earlier_term && !drops && !self.produces.admission.presume_lost(cx.machine, now, at, batch) {
+        if of_earlier_term && !drops && !self.admission.presume_lost(cx.machine, now, at, batch) {
             return Some(Err(Refusal::Overloaded));
         }
         // The worker may be armed again after losing earlier records. Readers must not see the later ones first.
-        drops |= self.is_outbox(&key.1)
+        drops |= self.settings.outbox.may_arm(&key.1)
             && self.outbox.workers.get(key)?.awaits_notification(cx.now.mono_ms)
-            && self.produces.admission.is_behind_lost(cx.machine, at, batch);
-        match self.admit(cx.machine, at, batch) {
+            && self.admission.is_behind_lost(cx.machine, at, batch);
+        match self.admission.admit(cx.machine, at, batch, self.settings.message_max_bytes) {
             Admitted::Dropped => Some(Ok(staged(cx.machine, at, batch, None))),
             _ if !stages && !drops => None,
             Admitted::Written(outcome) => Some(Ok(Acked::Written(outcome))),
@@ -161,7 +156,7 @@ impl Leader {
             // While dropping, a batch after a sequence gap is dropped too.
             Admitted::Propose | Admitted::Refused(Refusal::OutOfOrderSequenceNumber) if drops => {
                 self.outbox.stats.dropped_batches += 1;
-                let noted = self.produces.admission.drop_batch(cx.machine, at, batch);
+                let noted = self.admission.drop_batch(cx.machine, at, batch);
                 let worker = self.outbox.workers.get_mut(key)?;
                 worker.note_loss(cx.now.mono_ms);
                 if !worker.notified.is_empty() {
@@ -174,10 +169,10 @@ impl Leader {
                 }
                 Some(if noted { Ok(staged(cx.machine, at, batch, None)) } else { Err(Refusal::Overloaded) })
             }
-            Admitted::Propose if !self.produces.admission.may_begin(cx.machine, cx.now.mono_ms, at, batch) => {
+            Admitted::Propose if !self.admission.may_begin(cx.machine, cx.now.mono_ms, at, batch) => {
                 Some(Err(Refusal::Overloaded))
             }
-            Admitted::Propose => self.stage_worker_batch(cx, key, at, batch, keys),
+            Admitted::Propose => self.stage_worker_batch(cx, key, at, batch, keys, txn_bytes),
             Admitted::Refused(refusal) => Some(Err(refusal)),
         }
     }
@@ -190,21 +185,22 @@ impl Leader {
         at: TopicPartition,
         batch: &RecordBatch,
         keys: Option<&SentKeys>,
+        txn_bytes: usize,
     ) -> Option<Result<Acked, Refusal>> {
         let staged_batch = Batch::new(at, batch).with_sent_keys(keys);
         let cost = staged_batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES;
         let worker = self.outbox.workers.get(key)?;
         let staged_bytes = worker.stage.as_ref().map_or(0, |stage| stage.bytes);
-        let all_bytes = self.outbox.staged_bytes + self.transactions.usage().memory_bytes;
+        let all_bytes = self.outbox.staged_bytes + txn_bytes;
         let over =
             staged_bytes + cost > self.settings.entry_bytes_max || all_bytes + cost > self.settings.staged_bytes_max;
         if over || worker.arming.as_ref()?.ordered.is_some() {
-            self.flush(cx, key);
+            self.flush_handler().flush(cx, key);
             self.outbox.workers.get_mut(key)?.arming.as_mut()?.ordered.get_or_insert(Fallback::OverCap);
-            self.fall_back(cx, key, Fallback::OverCap);
+            self.outbox.fall_back(cx, key, Fallback::OverCap);
             return None;
         }
-        let gap = self.produces.admission.gap_before(cx.machine, at, batch);
+        let gap = self.admission.gap_before(cx.machine, at, batch);
         let worker = self.outbox.workers.get_mut(key)?;
         let due_ms = cx.now.mono_ms.saturating_add(self.settings.outbox.flush_ms);
         if worker.stage.is_none() {
@@ -214,88 +210,12 @@ impl Leader {
             self.outbox.due.insert((due_ms, key.clone()));
         }
         let stage = worker.stage.as_mut()?;
-        self.produces.admission.proposed(cx.machine, stage.ticket, stage.batches.len(), at, batch);
+        self.admission.proposed(cx.machine, stage.ticket, stage.batches.len(), at, batch);
         stage.batches.push(staged_batch);
         stage.gaps.extend(gap);
         stage.bytes += cost;
         self.outbox.staged_bytes += cost;
         Some(Ok(staged(cx.machine, at, batch, None)))
-    }
-
-    /// Writes the stage without a commit.
-    pub(super) fn flush(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
-        if let Some(stage) = self.outbox.take_stage(key) {
-            self.outbox.stats.flushes += 1;
-            self.propose_fused(cx, key, Some(stage), None);
-        }
-    }
-
-    /// Flushes the stage with the earliest deadline. Returns false if there is none.
-    pub(in crate::leader) fn flush_first(&mut self, cx: &mut EventContext<'_>) -> bool {
-        let first = self.outbox.due.first().map(|(_, key)| key.clone());
-        first.inspect(|key| self.flush(cx, key)).is_some()
-    }
-
-    /// Handles flush deadlines. An overdue stage is flushed with its member's next heartbeat. If the member is dead,
-    /// the stage is dropped, and the next owner produces the records again. At the latest it is flushed one session
-    /// timeout later. Only a member that waits for a rebalance survives that long without a heartbeat.
-    pub(in crate::leader) fn flush_due(&mut self, cx: &mut EventContext<'_>) {
-        while let Some((due_ms, key)) = self.outbox.due.first().cloned() {
-            if due_ms > cx.now.mono_ms {
-                return;
-            }
-            self.outbox.due.pop_first();
-            let Some(worker) = self.outbox.workers.get_mut(&key) else { continue };
-            let Some(stage) = worker.stage.as_mut() else { continue };
-            if std::mem::replace(&mut stage.overdue, true) {
-                self.flush(cx, &key);
-            } else {
-                stage.due_ms = cx.now.mono_ms.saturating_add(worker.session_timeout_ms.max(1));
-                self.outbox.due.insert((stage.due_ms, key));
-            }
-        }
-    }
-
-    /// Processes a heartbeat: the member is alive, so an overdue stage is flushed.
-    pub(in crate::leader) fn outbox_heartbeat(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        caller: &Caller,
-        member: &Arc<str>,
-    ) {
-        if self.outbox.workers.is_empty() {
-            return;
-        }
-        let key = key(caller);
-        let Some(worker) = self.outbox.workers.get_mut(&key) else { return };
-        let Some(arming) = worker.arming.as_mut().filter(|arming| arming.member == *member) else { return };
-        arming.heartbeat_connection = caller.connection;
-        if worker.stage.as_ref().is_some_and(|stage| stage.overdue) {
-            self.flush(cx, &key);
-        }
-    }
-
-    /// Proposes the next entry of a worker's arming.
-    pub(super) fn propose_fused(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        key: &ClientKey,
-        stage: Option<Stage>,
-        offsets: Option<GroupOffsets>,
-    ) -> Option<Ticket> {
-        let ticket_of_stage = stage.as_ref().map(|stage| stage.ticket);
-        let (gaps, mut batches) = stage.map_or_else(Default::default, |stage| (stage.gaps, stage.batches));
-        let keys = self.deduplicate_staged(cx, &mut batches);
-        let worker = self.outbox.workers.get_mut(key)?;
-        let arming = worker.arming.as_mut().expect("only an armed worker has a stage or a fused commit");
-        let (armed, number) = (arming.index, arming.next);
-        arming.next += 1;
-        let fused = Fused { worker: worker_id(key), armed, number, gaps, batches, offsets };
-        let ticket = self.proposals.propose(cx, Command::Fused(fused), Purpose::Fused(key.clone()));
-        let entry = InFlight { incarnation: worker.incarnation, stage: ticket_of_stage, commit: None };
-        worker.in_flight.insert(ticket, entry);
-        self.keys_proposed(ticket, keys);
-        Some(ticket)
     }
 
     /// Drops the worker's stage and ends its arming. If records were lost, its next commit gets UNKNOWN_MEMBER_ID.
@@ -320,7 +240,7 @@ impl Leader {
     pub(super) fn drop_stage(&mut self, cx: &EventContext<'_>, key: &ClientKey) {
         if let Some(stage) = self.outbox.take_stage(key) {
             self.outbox.stats.dropped_batches += stage.batches.len() as u64;
-            self.produces.admission.dropped(cx.machine, stage.ticket);
+            self.admission.dropped(cx.machine, stage.ticket);
             if let Some(worker) = self.outbox.workers.get_mut(key) {
                 worker.note_loss(cx.now.mono_ms);
             }

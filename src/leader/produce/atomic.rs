@@ -6,12 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::check_size;
+use super::{Produces, check_size};
 use crate::config::limits;
-use crate::leader::proposals::Purpose;
+use crate::leader::cleanup::clock_guard::DeletionTime;
+use crate::leader::cleanup::expiry::Expiry;
+use crate::leader::groups::Groups;
+use crate::leader::groups::offsets::{Commits, Fetches, check_offset};
+use crate::leader::proposals::{Proposals, Purpose};
 use crate::leader::request::{AtomicWrite, Response, Token};
-use crate::leader::transactions::writes::check_offset;
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::transactions::Transactions;
+use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::atomic::{Atomic, AtomicResult, OffsetChange, RequestId, Writes};
 use crate::state::command::{Command, FeatureLevel, Outcome};
 use crate::types::Refusal;
@@ -37,6 +41,13 @@ pub(in crate::leader) struct Atomics {
     by_key: BTreeMap<[u8; 16], Ticket>,
 }
 
+/// What must follow the result of an entry, in this order.
+pub(in crate::leader) struct AtomicEnded {
+    pub fetches: Fetches,
+    /// The requests with the same key, to be decided now.
+    pub waiting: Vec<(Token, AtomicWrite)>,
+}
+
 impl Proposed {
     fn take_tokens(&mut self) -> impl Iterator<Item = Token> + use<> {
         self.token.take().into_iter().chain(std::mem::take(&mut self.waiting).into_iter().map(|(token, _)| token))
@@ -51,9 +62,22 @@ impl Atomics {
     }
 }
 
-impl Leader {
+/// Decides atomic writes.
+pub(in crate::leader) struct AtomicHandler<'a> {
+    pub produces: &'a mut Produces,
+    pub proposals: &'a mut Proposals,
+    pub commits: &'a mut Commits,
+    pub expiry: &'a mut Expiry,
+    pub deletion_time: &'a mut DeletionTime,
+    pub stats: &'a mut LeaderStats,
+    pub transactions: &'a Transactions,
+    pub groups: &'a Groups,
+    pub settings: &'a LeaderSettings,
+}
+
+impl AtomicHandler<'_> {
     /// Handles an atomic write.
-    pub(in crate::leader) fn atomic(&mut self, cx: &mut EventContext<'_>, token: Token, request: AtomicWrite) {
+    pub fn atomic(&mut self, cx: &mut EventContext<'_>, token: Token, request: AtomicWrite) {
         if cx.machine.feature_level() < FeatureLevel::ATOMIC {
             return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
         }
@@ -109,7 +133,7 @@ impl Leader {
             return Err(Refusal::NonEmptyGroup);
         }
         // That transaction may still commit, and then both would have written the records for this input.
-        if self.transactions.stages_offset(group, write.of) || self.abort_in_flight(group).0 {
+        if self.transactions.stages_offset(group, write.of) || self.transactions.abort_in_flight(group).0 {
             return Err(Refusal::UnstableOffsetCommit);
         }
         Ok(())
@@ -122,15 +146,16 @@ impl Leader {
         (id, mut writes): (Option<RequestId>, Writes),
         present_ms: i64,
     ) {
-        let keys = self.deduplicate_staged(cx, &mut writes.batches);
+        let keys = self.produces.dedupe.deduplicate_staged(cx, &mut writes.batches, self.stats);
         let groups: BTreeSet<Arc<str>> = writes.offsets.iter().map(|change| change.group.as_str().into()).collect();
-        let lasts_ms = cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.staging.receipt_ms);
+        let lasts_ms =
+            cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.transactions.staging.receipt_ms);
         let receipt = id.map(|id| (id, present_ms.saturating_add(lasts_ms)));
         let command = Command::Atomic(Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt });
         let ticket = self.proposals.propose(cx, command, Purpose::Atomic);
-        self.keys_proposed(ticket, keys);
+        self.produces.dedupe.keys_proposed(ticket, keys);
         for group in &groups {
-            self.offsets.commits.proposed(group, ticket);
+            self.commits.proposed(group, ticket);
             self.expiry.saw_worker(cx, group);
         }
         let (atomics, key) = (&mut self.produces.atomics, id.map(|id| id.key));
@@ -138,16 +163,14 @@ impl Leader {
         atomics.by_ticket.insert(ticket, Proposed { token: Some(token), key, groups, waiting: Vec::new() });
     }
 
-    /// Handles an entry that was applied, or discarded if there is no outcome. Then decides the requests behind it.
-    pub(in crate::leader) fn atomic_ended(
+    /// Handles an entry that was applied, or discarded if there is no outcome.
+    pub fn atomic_ended(
         &mut self,
         cx: &mut EventContext<'_>,
         ticket: Ticket,
         outcome: Option<Outcome>,
-    ) {
-        let Some(Proposed { token, key, groups, waiting }) = self.produces.atomics.by_ticket.remove(&ticket) else {
-            return;
-        };
+    ) -> Option<AtomicEnded> {
+        let Proposed { token, key, groups, waiting } = self.produces.atomics.by_ticket.remove(&ticket)?;
         key.iter().for_each(|key| _ = self.produces.atomics.by_key.remove(key));
         match (token, outcome) {
             (Some(token), Some(Outcome::Atomic(result))) => cx.reply_applied(token, Response::Atomic(result)),
@@ -155,20 +178,18 @@ impl Leader {
             (Some(_), Some(other)) => unreachable!("an atomic write has no such outcome: {other:?}"),
             (None, _) => {}
         }
-        groups.iter().for_each(|group| self.offsets.commits.settled(group, ticket));
-        if !groups.is_empty() {
-            self.answer_fetches(cx);
-        }
-        waiting.into_iter().for_each(|(token, request)| self.atomic(cx, token, request));
+        groups.iter().for_each(|group| self.commits.settled(group, ticket));
+        Some(AtomicEnded { fetches: Fetches::retry_if(!groups.is_empty()), waiting })
     }
 
     /// Handles an entry that timed out. Its key stays blocked until the result is known or the term ends.
-    pub(in crate::leader) fn atomic_timed_out(&mut self, cx: &mut EventContext<'_>, ticket: Ticket) {
-        let Some(proposed) = self.produces.atomics.by_ticket.get_mut(&ticket) else { return };
+    pub fn atomic_timed_out(&mut self, cx: &mut EventContext<'_>, ticket: Ticket) -> Fetches {
+        let Some(proposed) = self.produces.atomics.by_ticket.get_mut(&ticket) else { return Fetches::Unaffected };
         proposed.take_tokens().for_each(|token| cx.reply(token, Response::Refused(Refusal::FateUnknown)));
-        if !proposed.groups.is_empty() {
-            self.offsets.commits.timed_out(ticket);
-            self.answer_fetches(cx);
+        if proposed.groups.is_empty() {
+            return Fetches::Unaffected;
         }
+        self.commits.timed_out(ticket);
+        Fetches::Retry
     }
 }

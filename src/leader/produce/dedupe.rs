@@ -10,10 +10,9 @@
 use std::collections::BTreeMap;
 
 use crate::config::limits::DEDUPE_UNPACKED_BYTES_MAX;
-use crate::leader::request::Acked;
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::{EventContext, LeaderStats, Ticket};
 use crate::state::Machine;
-use crate::state::command::{Batch, Command, ProduceOutcome};
+use crate::state::command::{Batch, ProduceOutcome};
 use crate::state::dedupe::{FETCHED, Window};
 use crate::state::topics::Topic;
 use crate::types::keys::{CutBatch, KeySet, without};
@@ -30,7 +29,7 @@ struct InFlight {
 }
 
 /// Keys that an entry stores, by partition.
-pub(super) type KeysAt = Vec<(TopicPartition, Vec<Key>)>;
+pub(in crate::leader) type KeysAt = Vec<(TopicPartition, Vec<Key>)>;
 
 /// All keys in flight. Bounded by the bytes in flight.
 #[derive(Debug, Default)]
@@ -220,53 +219,22 @@ impl Dedupe {
     pub fn clear(&mut self) {
         *self = Self::default();
     }
-}
 
-impl Leader {
-    /// Removes duplicates from an admitted batch. Returns `Err` with the ack if nothing needs to be proposed.
-    pub(super) fn deduplicate(
-        &mut self,
-        cx: &EventContext<'_>,
-        at: TopicPartition,
-        sent: &RecordBatch,
-        keys: Option<SentKeys>,
-    ) -> Result<Batch, Acked> {
-        let Some(keys) = keys else { return Ok(Batch::new(at, sent)) };
-        let records = keys.keys.len() as u64;
-        match self.produces.dedupe.deduplicate(cx.machine, cx.now.wall_ms, at, sent, keys) {
-            Deduplicated::Propose(batch) => {
-                let dropped = batch.keys.as_ref().map_or(0, |keys| keys.dropped().len());
-                self.stats.duplicates += dropped as u64;
-                Ok(batch)
-            }
-            Deduplicated::Stored(outcome) => {
-                self.stats.duplicates += records;
-                Err(Acked::Written(outcome))
-            }
-        }
-    }
-
-    /// Removes duplicates from a commit, and returns the keys that it stores.
+    /// Returns the keys that the commit of a logged transaction stores.
     ///
     /// Logged steps cannot be changed. If another producer has stored one of their keys since, the duplicate is stored
-    /// and counted.
-    pub(in crate::leader) fn deduplicate_commit(
-        &mut self,
+    /// and counted in `duplicates`.
+    pub fn keys_of_steps(
+        &self,
         cx: &EventContext<'_>,
-        id: &str,
-        command: &mut Command,
+        logged_keys: &BTreeMap<TopicPartition, KeySet>,
+        duplicates: &mut u64,
     ) -> KeysAt {
-        let (Command::TxnCommit(commit), Some(stage)) = (command, self.transactions.live(id)) else {
-            return KeysAt::new();
-        };
-        let Some(logged_keys) = stage.keys_in_steps() else {
-            return self.deduplicate_staged(cx, &mut commit.batches);
-        };
         let mut stored = KeysAt::new();
         for (at, keys) in logged_keys {
             let Some(topic) = deduplicated_topic(cx.machine, *at) else { continue };
-            let known = self.produces.dedupe.known(cx.machine, cx.now.wall_ms, *at, topic);
-            self.staging_stats.stored_duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
+            let known = self.known(cx.machine, cx.now.wall_ms, *at, topic);
+            *duplicates += keys.iter().filter(|key| known.contains(key)).count() as u64;
             // Include keys that another proposal has in flight, because that one may be discarded.
             stored.push((*at, keys.iter().copied().collect()));
         }
@@ -274,14 +242,14 @@ impl Leader {
     }
 
     /// Removes duplicates from batches that were acknowledged from memory, and returns the remaining keys.
-    pub(in crate::leader) fn deduplicate_staged(&mut self, cx: &EventContext<'_>, batches: &mut [Batch]) -> KeysAt {
+    pub fn deduplicate_staged(&self, cx: &EventContext<'_>, batches: &mut [Batch], stats: &mut LeaderStats) -> KeysAt {
         let mut own = BTreeMap::new();
-        self.stats.duplicates += deduplicate_batches(cx, &self.produces.dedupe.in_flight, batches, &mut own);
+        stats.duplicates += deduplicate_batches(cx, &self.in_flight, batches, &mut own);
         own.into_iter().map(|(at, keys)| (at, keys.into_iter().collect())).collect()
     }
 
     /// Records the keys of a proposed entry as in flight.
-    pub(in crate::leader) fn keys_proposed(&mut self, ticket: Ticket, keys: KeysAt) {
-        keys.into_iter().for_each(|(at, keys)| self.produces.dedupe.note(ticket, at, keys));
+    pub fn keys_proposed(&mut self, ticket: Ticket, keys: KeysAt) {
+        keys.into_iter().for_each(|(at, keys)| self.note(ticket, at, keys));
     }
 }

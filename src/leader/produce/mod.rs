@@ -3,20 +3,25 @@
 //! The response is sent when every batch has its result. Sequences are validated (`admission`) before duplicate records
 //! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
 
-mod atomic;
+pub(super) mod atomic;
 pub(super) mod dedupe;
 pub(super) mod sequences;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outbox::ProduceMode;
-use super::proposals::Purpose;
+use super::groups::Groups;
+use super::outbox::arming::OutboxHandler;
+use super::outbox::{Outbox, ProduceMode};
+use super::proposals::{Proposals, Purpose};
 use super::request::{Acked, Caller, Produce, Response, Token};
-use super::{EventContext, Leader, Ticket};
+use super::transactions::Transactions;
+use super::transactions::connections::EarlierTerms;
+use super::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::config::limits;
 use crate::state::Machine;
 use crate::state::command::{Batch, Command, Gap, Outcome, ProduceBehind};
-use crate::types::{RecordBatch, Refusal, TopicPartition};
+use crate::types::{RecordBatch, Refusal, SentKeys, TopicPartition};
+use dedupe::Deduplicated;
 use sequences::Admitted;
 
 /// The state of Produce requests in this term.
@@ -46,6 +51,44 @@ impl Produces {
         self.admission.clear();
         self.dedupe.clear();
         self.unknown.clear();
+    }
+
+    /// Refuses a Produce with a retriable error.
+    pub fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
+        self.expect_retry(cx.machine, cx.now.mono_ms, request);
+        cx.reply(token, Response::Refused(Refusal::Overloaded));
+    }
+
+    /// Refuses the requests that wait for a Produce entry that was discarded or timed out.
+    pub fn produce_failed(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        slots: impl IntoIterator<Item = Vec<(Token, usize)>>,
+        refusal: Refusal,
+    ) {
+        for (token, part) in slots.into_iter().flatten() {
+            self.resolve(cx, token, part, Err(refusal));
+        }
+    }
+
+    /// Stops tracking a Produce entry that was applied or discarded.
+    pub fn settle_produce(&mut self, machine: &Machine, ticket: Ticket) {
+        self.unknown.remove(&ticket);
+        self.admission.settled(machine, ticket);
+    }
+
+    fn resolve(&mut self, cx: &mut EventContext<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
+        let Some(call) = self.calls.get_mut(&token) else { return };
+        if call.parts[part].replace(result).is_none() {
+            call.missing -= 1;
+        }
+        if call.missing == 0
+            && let Some(call) = self.calls.remove(&token)
+        {
+            let response = Response::Produced(call.parts.into_iter().flatten().collect());
+            // Unless an applied batch proves leadership, the response must wait for the lease.
+            if call.proved { cx.reply_applied(token, response) } else { cx.reply(token, response) }
+        }
     }
 }
 
@@ -92,25 +135,38 @@ pub(super) fn check_size(
     if batch.size_bytes() > most.min(machine.batch_bytes_max()) { Err(Refusal::MessageTooLarge) } else { Ok(()) }
 }
 
-impl Leader {
+/// Decides Produce outside transactions.
+pub(super) struct ProduceHandler<'a> {
+    pub produces: &'a mut Produces,
+    pub proposals: &'a mut Proposals,
+    pub outbox: &'a mut Outbox,
+    pub earlier_terms: &'a mut EarlierTerms,
+    pub stats: &'a mut LeaderStats,
+    pub transactions: &'a Transactions,
+    pub groups: &'a Groups,
+    pub settings: &'a LeaderSettings,
+}
+
+impl ProduceHandler<'_> {
     /// Handles a Produce without a transactional id.
-    pub(super) fn produce(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, mut request: Produce) {
+    pub fn produce(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, mut request: Produce) {
         if self.produces.calls.len() >= limits::WAITING_PRODUCES_MAX {
-            return self.produce_later(cx, token, &request);
+            return self.produces.produce_later(cx, token, &request);
         }
-        let mode = self.produce_mode(cx, caller, &request);
+        let mode = self.outbox_handler().produce_mode(cx, caller, &request);
         if mode == ProduceMode::Late {
             return cx.reply(token, Response::Close);
         }
         let mut parts = vec![None; request.batches.len()];
         let mut proposed = Vec::new();
+        let txn_bytes = self.transactions.usage().memory_bytes;
         for (part, (at, batch)) in request.batches.into_iter().enumerate() {
             let keys = request.keys.remove(&part);
-            if let Some(taken) = self.stage_or_drop(cx, &mode, at, &batch, keys.as_ref()) {
+            if let Some(taken) = self.outbox_handler().stage_or_drop(cx, &mode, at, &batch, keys.as_ref(), txn_bytes) {
                 parts[part] = Some(taken);
                 continue;
             }
-            match self.admit(cx.machine, at, &batch) {
+            match self.produces.admission.admit(cx.machine, at, &batch, self.settings.message_max_bytes) {
                 Admitted::Propose if !self.produces.admission.may_begin(cx.machine, cx.now.mono_ms, at, &batch) => {
                     parts[part] = Some(Err(Refusal::Overloaded));
                 }
@@ -129,7 +185,7 @@ impl Leader {
                 }
             }
         }
-        self.count_fenced(parts.iter().flatten());
+        self.stats.count_fenced(parts.iter().flatten());
         let missing = parts.iter().filter(|part| part.is_none()).count();
         if missing == 0 {
             return cx.reply(token, Response::Produced(parts.into_iter().flatten().collect()));
@@ -138,20 +194,27 @@ impl Leader {
         self.propose_split(cx, token, proposed);
     }
 
-    /// Refuses a Produce with a retriable error.
-    pub(super) fn produce_later(&mut self, cx: &mut EventContext<'_>, token: Token, request: &Produce) {
-        self.produces.expect_retry(cx.machine, cx.now.mono_ms, request);
-        cx.reply(token, Response::Refused(Refusal::Overloaded));
-    }
-
-    pub(super) fn admit(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
-        if let Err(refusal) = check_size(machine, at, batch, self.settings.message_max_bytes) {
-            return Admitted::Refused(refusal);
+    /// Removes duplicates from an admitted batch. Returns `Err` with the ack if nothing needs to be proposed.
+    fn deduplicate(
+        &mut self,
+        cx: &EventContext<'_>,
+        at: TopicPartition,
+        sent: &RecordBatch,
+        keys: Option<SentKeys>,
+    ) -> Result<Batch, Acked> {
+        let Some(keys) = keys else { return Ok(Batch::new(at, sent)) };
+        let records = keys.keys.len() as u64;
+        match self.produces.dedupe.deduplicate(cx.machine, cx.now.wall_ms, at, sent, keys) {
+            Deduplicated::Propose(batch) => {
+                let dropped = batch.keys.as_ref().map_or(0, |keys| keys.dropped().len());
+                self.stats.duplicates += dropped as u64;
+                Ok(batch)
+            }
+            Deduplicated::Stored(outcome) => {
+                self.stats.duplicates += records;
+                Err(Acked::Written(outcome))
+            }
         }
-        if batch.is_transactional() {
-            return Admitted::Refused(Refusal::InvalidTxnState);
-        }
-        self.produces.admission.validate(machine, at, batch)
     }
 
     /// Proposes batches in as few entries as the entry size limit allows.
@@ -192,7 +255,7 @@ impl Leader {
     }
 
     /// Handles an applied Produce entry.
-    pub(super) fn produce_applied(
+    pub fn produce_applied(
         &mut self,
         cx: &mut EventContext<'_>,
         ticket: Ticket,
@@ -207,53 +270,28 @@ impl Leader {
             let ours = results.iter_mut().enumerate().filter(|(slot, result)| **result == gap && behind.contains(slot));
             ours.for_each(|(_, result)| *result = Err(Refusal::Overloaded));
         }
-        self.settle_produce(cx.machine, ticket);
-        self.count_fenced(results.iter());
+        self.produces.settle_produce(cx.machine, ticket);
+        self.stats.count_fenced(results.iter());
         for (waiters, result) in slots.into_iter().zip(results) {
             for (token, part) in waiters {
                 if let Some(call) = self.produces.calls.get_mut(&token) {
                     call.proved = true;
                 }
-                self.resolve(cx, token, part, result.map(Acked::Written));
+                self.produces.resolve(cx, token, part, result.map(Acked::Written));
             }
         }
     }
 
-    /// Refuses the requests that wait for a Produce entry that was discarded or timed out.
-    pub(super) fn produce_failed(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        slots: impl IntoIterator<Item = Vec<(Token, usize)>>,
-        refusal: Refusal,
-    ) {
-        for (token, part) in slots.into_iter().flatten() {
-            self.resolve(cx, token, part, Err(refusal));
+    fn outbox_handler(&mut self) -> OutboxHandler<'_> {
+        OutboxHandler {
+            outbox: self.outbox,
+            proposals: self.proposals,
+            admission: &mut self.produces.admission,
+            dedupe: &mut self.produces.dedupe,
+            earlier_terms: self.earlier_terms,
+            stats: self.stats,
+            groups: self.groups,
+            settings: self.settings,
         }
-    }
-
-    /// Stops tracking a Produce entry that was applied or discarded.
-    pub(super) fn settle_produce(&mut self, machine: &Machine, ticket: Ticket) {
-        self.produces.unknown.remove(&ticket);
-        self.produces.admission.settled(machine, ticket);
-    }
-
-    fn resolve(&mut self, cx: &mut EventContext<'_>, token: Token, part: usize, result: Result<Acked, Refusal>) {
-        let Some(call) = self.produces.calls.get_mut(&token) else { return };
-        if call.parts[part].replace(result).is_none() {
-            call.missing -= 1;
-        }
-        if call.missing == 0
-            && let Some(call) = self.produces.calls.remove(&token)
-        {
-            let response = Response::Produced(call.parts.into_iter().flatten().collect());
-            // Unless an applied batch proves leadership, the response must wait for the lease.
-            if call.proved { cx.reply_applied(token, response) } else { cx.reply(token, response) }
-        }
-    }
-
-    /// Counts parts refused because the producer was fenced.
-    pub(super) fn count_fenced<'a, T: 'a>(&mut self, parts: impl Iterator<Item = &'a Result<T, Refusal>>) {
-        let fenced = parts.filter(|part| matches!(part, Err(Refusal::InvalidProducerEpoch | Refusal::ProducerFenced)));
-        self.stats.fenced += fenced.count() as u64;
     }
 }

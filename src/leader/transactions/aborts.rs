@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::leader::{EventContext, Leader};
+use super::Transactions;
 
 /// The most aborts kept until the sequencer logs them, which it does after every event. Further ones are only counted.
 const REPORTS_MAX: usize = 1_024;
@@ -121,34 +121,9 @@ impl Aborts {
     }
 }
 
-impl Leader {
+impl Transactions {
     /// Takes the transactional ids and causes of the aborts since the last call.
-    pub(crate) fn take_aborts(&mut self) -> Vec<(Arc<str>, AbortCause)> {
+    pub fn take_aborts(&mut self) -> Vec<(Arc<str>, AbortCause)> {
         std::mem::take(&mut self.aborts.unreported)
-    }
-
-    /// Aborts a live stage, unless its EndTxn or InitProducerId is in flight.
-    pub(super) fn abort_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, cause: AbortCause) {
-        let Some(transaction) = self.transactions.by_id.get(id) else { return };
-        if transaction.live().is_none() || transaction.pending_end.is_some() {
-            return;
-        }
-        self.transactions.abort(id, cause);
-        self.aborts.report(id, cause);
-        self.stats.timed_out += u64::from(cause == AbortCause::TimedOut);
-        self.write_step(cx, id);
-    }
-
-    /// Aborts the transactions whose timeout has passed. Their producers are not fenced.
-    pub(in crate::leader) fn abort_expired(&mut self, cx: &mut EventContext<'_>) {
-        while let Some(&(deadline_ms, number)) = self.transactions.deadlines.first() {
-            if deadline_ms > cx.now.mono_ms {
-                return;
-            }
-            self.transactions.deadlines.pop_first();
-            if let Some(id) = self.transactions.by_number.get(&number).cloned() {
-                self.abort_stage(cx, &id, AbortCause::TimedOut);
-            }
-        }
     }
 }

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use super::stage::Stage;
 use super::stage::steps::Steps;
-use super::validate_producer;
+use super::stages::StageHandler;
+use super::{Transactions, validate_producer};
+use crate::leader::EventContext;
 use crate::leader::request::{Caller, Response, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::command::FeatureLevel;
 use crate::state::transactions::{TransactionalId, TxnResult};
 
@@ -24,7 +25,7 @@ pub(super) fn aborts_unlogged(cx: &EventContext<'_>, state: &TransactionalId, ca
         && caller.repeats_unconfirmed_commits()
 }
 
-impl Leader {
+impl StageHandler<'_> {
     /// Acknowledges an Add request. A logged stage writes what was added with its next step.
     pub(super) fn acknowledge_add(
         &mut self,
@@ -47,20 +48,22 @@ impl Leader {
             None => self.acknowledge(cx, id, token, response),
         }
     }
+}
 
+impl Transactions {
     /// Restores what early Add requests did to `old`, a stage that lost an entry and was reset to the log's state. The
     /// client will repeat its writes, but not those requests.
     pub(super) fn restore_adds(&mut self, cx: &EventContext<'_>, id: &Arc<str>, old: &Stage) {
         if !old.added_early || validate_producer(cx.machine.transactions().get(id), old.producer).is_err() {
             return;
         }
-        if self.transactions.stage_mut(id).is_none() {
-            let mut stage = Stage::new(old.producer, self.transactions.next_number(), cx.now, old.deadline_ms);
+        if self.stage_mut(id).is_none() {
+            let mut stage = Stage::new(old.producer, self.next_number(), cx.now, old.deadline_ms);
             (stage.gated, stage.skips_unknown, stage.steps) = (true, true, Some(Steps::default()));
-            self.transactions.entry(id).stage = Some(stage);
-            self.transactions.list(id);
+            self.entry(id).stage = Some(stage);
+            self.list(id);
         }
-        self.transactions.update(id, |stage| {
+        self.update(id, |stage| {
             stage.added_early = true;
             stage.add_partitions(old.added_partitions.iter().copied());
             old.added_groups.iter().for_each(|group| stage.add_group(group));

@@ -5,22 +5,18 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::aborts::AbortCause;
+use super::queue::TransactionHandler;
 use super::stage::Begin;
 use crate::leader::request::Response;
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::{EventContext, Ticket};
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Refusal};
 
-impl Leader {
+impl TransactionHandler<'_> {
     /// Sends the acknowledgements that waited for the marker.
-    pub(in crate::leader) fn begin_applied(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        index: LogIndex,
-        outcome: &Outcome,
-    ) {
+    pub fn begin_applied(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, index: LogIndex, outcome: &Outcome) {
         if let Outcome::Staged(Err(refusal)) = outcome {
             return self.begin_failed(cx, id, *refusal);
         }
@@ -39,26 +35,28 @@ impl Leader {
 
     /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
     /// it never began, or goes on as a logged one after an early Add request.
-    pub(in crate::leader) fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
+    pub fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
         if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
             stage.begin = Begin::Absent;
             for (token, _) in std::mem::take(&mut stage.acks) {
                 cx.reply(token, Response::Refused(refusal));
             }
             if stage.acknowledged {
-                self.abort_stage(cx, id, AbortCause::EntryLost);
+                self.stage_handler().abort_stage(cx, id, AbortCause::EntryLost);
             } else {
                 let aborted = stage.aborted;
-                self.recover(cx, id);
+                self.stage_handler().recover(cx, id);
                 aborted.into_iter().for_each(|cause| self.transactions.abort(id, cause));
             }
         }
         self.run_queue(cx, id);
     }
+}
 
+impl Transactions {
     /// Handles a marker that timed out. The id is blocked until the result is known or the term ends.
-    pub(in crate::leader) fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
-        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+    pub fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
+        if let Some(stage) = self.entry(id).stage.as_mut() {
             stage.begin = Begin::Unknown(ticket);
             for (token, _) in std::mem::take(&mut stage.acks) {
                 cx.reply(token, Response::Refused(Refusal::FateUnknown));

@@ -5,11 +5,12 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::stage::Stage;
+use crate::leader::EventContext;
 pub use crate::leader::request::transactions::{DescribedTransaction, ListedTransactions, TransactionStatus};
 use crate::leader::request::transactions::{Held, standing};
 use crate::leader::request::{Response, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::transactions::Phase;
 
 // The names of earlier releases.
@@ -20,20 +21,20 @@ fn held(stage: &Stage) -> Held {
     Held { producer: stage.producer, opened_ms: stage.is_live().then_some(stage.opened_wall_ms) }
 }
 
-impl Leader {
+impl Transactions {
     /// Handles ListTransactions.
-    pub(in crate::leader) fn list_transactions(&self, cx: &mut EventContext<'_>, token: Token) {
-        let staged = self.transactions.by_id.iter();
+    pub fn list_transactions(&self, cx: &mut EventContext<'_>, token: Token) {
+        let staged = self.by_id.iter();
         let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_ref()?))));
         let listed = ListedTransactions { known: cx.machine.transactions().clone(), held: held.collect() };
         cx.reply(token, Response::Transactions(Box::new(listed)));
     }
 
     /// Handles DescribeTransactions.
-    pub(in crate::leader) fn describe_transactions(&self, cx: &mut EventContext<'_>, token: Token, ids: &[Arc<str>]) {
+    pub fn describe_transactions(&self, cx: &mut EventContext<'_>, token: Token, ids: &[Arc<str>]) {
         let one = |id: &Arc<str>| {
             let state = cx.machine.transactions().get(id)?;
-            let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+            let stage = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
             let standing = standing(state, stage.map(held));
             let open = stage.filter(|_| standing.phase == Phase::Ongoing);
             let partitions = open.map(|stage| stage.partitions().into_iter().collect()).unwrap_or_default();

@@ -12,11 +12,15 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::adds::aborts_unlogged;
 use super::connections::Class;
+use super::queue::TransactionHandler;
 use super::stage::Stage;
-use super::{PendingEndKind, PendingEndTxn, TxnCaller, is_lost, validate_producer};
+use super::stages::StageHandler;
+use super::{PendingEndKind, PendingEndTxn, Transaction, Transactions, TxnCaller, is_lost, validate_producer};
+use crate::leader::groups::offsets::Fetches;
+use crate::leader::produce::dedupe::KeysAt;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Caller, EndTxn, Response, Token};
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::{EventContext, Ticket};
 use crate::state::command::{Command, Outcome, TxnAbort};
 use crate::state::transactions::{TransactionalId, TxnResult};
 use crate::types::{ProducerIdAndEpoch, Refusal};
@@ -35,9 +39,9 @@ enum Verdict {
     Refused(Refusal),
 }
 
-impl Leader {
+impl TransactionHandler<'_> {
     /// Handles EndTxn.
-    pub(in crate::leader) fn end_txn(
+    pub(super) fn end_txn(
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
@@ -54,7 +58,7 @@ impl Leader {
         let Some(state) = state else { unreachable!("validated above") };
         let tv1 = request.version < END_TXN_TV2;
         let txn_caller = TxnCaller::new(caller, Class::Coordinator, request.producer, tv1);
-        if !self.is_in_time(id, txn_caller) {
+        if !self.transactions.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }
         let verdict = self.decide_end(cx, id, state, caller, request);
@@ -80,7 +84,7 @@ impl Leader {
             if !request.commit || stage.is_whole() {
                 return Verdict::Propose;
             }
-            self.abort_stage(cx, id, AbortCause::Hole);
+            self.stage_handler().abort_stage(cx, id, AbortCause::Hole);
             return Verdict::Refused(Refusal::TransactionLost);
         }
         if stage.is_some() || is_lost(cx, id, state, !tv2) {
@@ -89,8 +93,8 @@ impl Leader {
             }
             // This leader has reported the other causes already.
             match stage.map(|stage| stage.aborted) {
-                None => self.aborts.report(id, AbortCause::LeaderLost),
-                Some(Some(AbortCause::Inherited)) => self.aborts.report(id, AbortCause::Inherited),
+                None => self.transactions.aborts.report(id, AbortCause::LeaderLost),
+                Some(Some(AbortCause::Inherited)) => self.transactions.aborts.report(id, AbortCause::Inherited),
                 Some(_) => {}
             }
             return Verdict::Refused(Refusal::TransactionLost);
@@ -116,8 +120,8 @@ impl Leader {
         request: &EndTxn,
     ) {
         let bump = request.version >= END_TXN_TV2;
-        let is_busy = self.note_end(cx, id, caller, request.commit);
-        let is_restartable = !bump && self.is_restartable(cx.machine, id, caller);
+        let is_busy = self.stage_handler().note_end(cx, id, caller, request.commit);
+        let is_restartable = !bump && self.transactions.is_restartable(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_ref();
         // An in-memory TV2 transaction has its grant already, and keeps it. A TV1 grant ends with each transaction.
@@ -144,34 +148,46 @@ impl Leader {
         let keyed = self.deduplicate_commit(cx, id, &mut command);
         let command = match command {
             Command::TxnCommit(commit) if grants => {
-                self.note_grant(cx, id);
+                self.transactions.note_grant(cx, id);
                 Command::TxnCommitAndGrant(commit)
             }
             other => other,
         };
         let ticket = self.proposals.propose(cx, command, Purpose::PendingEndTxn(id.clone()));
-        self.keys_proposed(ticket, keyed);
+        self.produces.dedupe.keys_proposed(ticket, keyed);
         let kind = PendingEndKind::End { producer: request.producer, commit: request.commit, bump };
         let pending_end =
             PendingEndTxn { ticket, kind, waiters: vec![token], held, proposed_ms: cx.now.mono_ms, unknown: false };
         self.transactions.entry(id).pending_end = Some(pending_end);
     }
 
-    /// Handles an applied EndTxn or InitProducerId.
-    pub(in crate::leader) fn pending_end_applied(
+    /// Removes duplicates from a commit, and returns the keys that it stores.
+    fn deduplicate_commit(&mut self, cx: &EventContext<'_>, id: &str, command: &mut Command) -> KeysAt {
+        let stage = self.transactions.by_id.get(id).and_then(Transaction::live);
+        let (Command::TxnCommit(commit), Some(stage)) = (command, stage) else { return KeysAt::new() };
+        let stored_duplicates = &mut self.transactions.staging_stats.stored_duplicates;
+        match stage.keys_in_steps() {
+            Some(keys) => self.produces.dedupe.keys_of_steps(cx, keys, stored_duplicates),
+            None => self.produces.dedupe.deduplicate_staged(cx, &mut commit.batches, self.stats),
+        }
+    }
+}
+
+impl StageHandler<'_> {
+    /// Handles an applied EndTxn or InitProducerId, and returns its response.
+    pub fn pending_end_applied(
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        ticket: Ticket,
+        pending_end: &PendingEndTxn,
         outcome: &Outcome,
-    ) {
-        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+    ) -> (Fetches, Response) {
         match pending_end.kind {
-            PendingEndKind::Init => self.init_applied(cx, id, &pending_end, outcome),
-            PendingEndKind::End { commit, .. } => self.end_applied(cx, id, &pending_end, commit, outcome),
+            PendingEndKind::Init => self.init_applied(cx, id, outcome),
+            PendingEndKind::End { commit, .. } => {
+                (Fetches::Unaffected, self.end_applied(cx, id, pending_end, commit, outcome))
+            }
         }
-        self.release(cx, &pending_end);
-        self.run_queue(cx, id);
     }
 
     fn end_applied(
@@ -181,10 +197,10 @@ impl Leader {
         pending_end: &PendingEndTxn,
         commit: bool,
         outcome: &Outcome,
-    ) {
+    ) -> Response {
         let Outcome::Ended(result) = outcome else { unreachable!("an EndTxn entry has an Ended outcome") };
-        self.placement.note_latency(cx.now.mono_ms.saturating_sub(pending_end.proposed_ms));
-        let response = match *result {
+        self.transactions.placement.note_latency(cx.now.mono_ms.saturating_sub(pending_end.proposed_ms));
+        match *result {
             Ok(producer) => {
                 let stage = self.close_stage(id);
                 let transaction = self.transactions.entry(id);
@@ -193,8 +209,8 @@ impl Leader {
                     self.stats.committed += 1;
                     self.stats.raft_entries += 1;
                     if let Some(reason) = transaction.activity.logged {
-                        self.staging_stats.logged_commits += 1;
-                        self.staging_stats.logged_reasons[reason as usize] += 1;
+                        self.transactions.staging_stats.logged_commits += 1;
+                        self.transactions.staging_stats.logged_reasons[reason as usize] += 1;
                     }
                 } else if stage.is_some_and(|stage| stage.aborted != Some(AbortCause::TimedOut)) {
                     self.stats.aborted += 1;
@@ -207,72 +223,47 @@ impl Leader {
                 self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
                 Response::Refused(refusal)
             }
-        };
-        for token in &pending_end.waiters {
-            cx.reply_applied(*token, response.clone());
         }
     }
 
     /// Handles an EndTxn or InitProducerId that will never be applied. Its stage is unchanged.
-    pub(in crate::leader) fn pending_end_discarded(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        ticket: Ticket,
-    ) {
-        let Some(pending_end) = self.take_pending_end(id, ticket) else { return };
+    pub fn pending_end_discarded(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, pending_end: &PendingEndTxn) {
         self.resume_stage(cx, id);
-        self.forget_if_unknown(cx, id);
+        self.transactions.forget_if_unknown(cx, id);
         for token in &pending_end.waiters {
             cx.reply(*token, Response::Refused(Refusal::NotLeader));
         }
-        self.release(cx, &pending_end);
-        self.run_queue(cx, id);
     }
+}
 
+impl Transactions {
     /// Handles an EndTxn or InitProducerId that timed out but may still be applied. Blocks the id until the result is
     /// known or the term ends. It is never proposed again, because both entries could be applied.
-    pub(in crate::leader) fn pending_end_timed_out(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        ticket: Ticket,
-    ) {
-        let pending_end =
-            self.transactions.entry(id).pending_end.as_mut().filter(|pending_end| pending_end.ticket == ticket);
-        let Some(pending_end) = pending_end else { return };
+    pub fn pending_end_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) -> Fetches {
+        let pending_end = self.entry(id).pending_end.as_mut().filter(|pending_end| pending_end.ticket == ticket);
+        let Some(pending_end) = pending_end else { return Fetches::Unaffected };
         pending_end.unknown = true;
         for token in std::mem::take(&mut pending_end.waiters) {
             cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
         self.refuse_queue(cx, id, Refusal::FateUnknown);
-        self.answer_fetches(cx);
+        Fetches::Retry
     }
 
     /// Removes the state of an id whose first InitProducerId was discarded. Such ids would otherwise accumulate.
     fn forget_if_unknown(&mut self, cx: &EventContext<'_>, id: &str) {
-        let idle = |transaction: &super::Transaction| {
+        let idle = |transaction: &Transaction| {
             transaction.stage.is_none() && transaction.queue.is_empty() && transaction.pending_end.is_none()
         };
-        if cx.machine.transactions().get(id).is_none() && self.transactions.by_id.get(id).is_some_and(idle) {
-            self.transactions.by_id.remove(id);
+        if cx.machine.transactions().get(id).is_none() && self.by_id.get(id).is_some_and(idle) {
+            self.by_id.remove(id);
         }
     }
 
-    fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<PendingEndTxn> {
-        let transaction = self.transactions.by_id.get_mut(id)?;
+    /// Takes the EndTxn or InitProducerId in flight, if it has this ticket.
+    pub fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<PendingEndTxn> {
+        let transaction = self.by_id.get_mut(id)?;
         transaction.pending_end.take_if(|pending_end| pending_end.ticket == ticket)
-    }
-
-    /// Resumes the rebalances and OffsetFetches that waited for the result.
-    fn release(&mut self, cx: &mut EventContext<'_>, pending_end: &PendingEndTxn) {
-        for group in &pending_end.held {
-            self.groups.release(cx.now, group, &mut cx.out);
-        }
-        self.answer_fetches(cx);
-        if !pending_end.held.is_empty() {
-            self.follow_groups(cx);
-        }
     }
 }
 

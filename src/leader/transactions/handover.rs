@@ -9,15 +9,16 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::placement::Mode;
 use super::stage::Stage;
+use super::stages::StageHandler;
 use crate::config::limits;
+use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
-use crate::leader::request::{Response, Token};
-use crate::leader::{Action, EventContext, Leader, Role};
-use crate::state::Machine;
+use crate::leader::request::Response;
 use crate::state::command::{Command, HandOver};
-use crate::types::{Now, Refusal};
+use crate::types::Refusal;
 
 /// How often a draining leader checks for what it could not promote or revoke before.
 const DRAIN_EVERY_MS: u64 = 10;
@@ -34,65 +35,24 @@ pub(in crate::leader) enum HandoverState {
     HandedOver,
 }
 
-impl Leader {
-    /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
-    pub fn begin_drain(&mut self) {
-        if self.handover == HandoverState::NotStarted {
-            self.handover = HandoverState::Draining { check_ms: 0 };
-        }
-    }
-
-    pub(super) fn is_draining(&self) -> bool {
-        self.handover != HandoverState::NotStarted
-    }
-
-    /// Returns when draining continues.
-    pub(in crate::leader) fn drain_ms(&self) -> Option<u64> {
-        match self.handover {
-            HandoverState::Draining { check_ms } => Some(check_ms),
-            HandoverState::NotStarted | HandoverState::HandedOver => None,
-        }
-    }
-
+impl StageHandler<'_> {
     /// Promotes every stage and revokes every grant for which that is possible now.
-    pub(in crate::leader) fn drain(&mut self, cx: &mut EventContext<'_>) {
-        self.handover = HandoverState::Draining { check_ms: cx.now.mono_ms + DRAIN_EVERY_MS };
+    pub(super) fn drain(&mut self, cx: &mut EventContext<'_>) {
+        self.transactions.handover = HandoverState::Draining { check_ms: cx.now.mono_ms + DRAIN_EVERY_MS };
         self.promote_all(cx);
         self.revoke_grants(cx);
     }
 
-    /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
-    pub fn is_drained(&self) -> bool {
-        let transactions = &self.transactions;
-        let is_aborted = |id: &Arc<str>| {
-            let transaction = transactions.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
-            transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
-        };
-        transactions.by_number.values().filter_map(|id| transactions.live(id)).all(Stage::is_logged)
-            && self.placement.granted.iter().all(is_aborted)
-    }
-
-    /// Stops draining, because the transfer was cancelled.
-    pub fn end_drain(&mut self) -> Vec<Action> {
-        if self.drain_ms().is_some() {
-            self.handover = HandoverState::NotStarted;
+    /// Under `memory` staging, refuses the queued requests and proposes the list. Otherwise only drains.
+    pub fn hand_over(&mut self, cx: &mut EventContext<'_>) {
+        if self.transactions.mode(cx.machine) != Mode::Memory {
+            return self.transactions.begin_drain();
         }
-        Vec::new()
-    }
-
-    /// Ends the drain with the list that `memory` staging needs. In the other modes the leader just keeps draining.
-    pub fn hand_over(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
-        let Role::Leading(term) = self.role else { return Vec::new() };
-        if self.mode(machine) != Mode::Memory {
-            self.begin_drain();
-            return Vec::new();
-        }
-        self.handover = HandoverState::HandedOver;
+        self.transactions.handover = HandoverState::HandedOver;
         let queues =
             self.transactions.by_id.values_mut().flat_map(|transaction| std::mem::take(&mut transaction.queue));
-        let mut cx = EventContext { machine, now, term, out: queues.map(|queued| not_leader(queued.token)).collect() };
-        self.list_open(&mut cx);
-        cx.out
+        queues.for_each(|queued| cx.reply(queued.token, Response::Refused(Refusal::NotLeader)));
+        self.list_open(cx);
     }
 
     /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which
@@ -108,6 +68,40 @@ impl Leader {
     }
 }
 
-fn not_leader(token: Token) -> Action {
-    Action::Reply(token, Response::Refused(Refusal::NotLeader))
+impl Transactions {
+    /// Starts to drain, with a timer that is due at once.
+    pub fn begin_drain(&mut self) {
+        if self.handover == HandoverState::NotStarted {
+            self.handover = HandoverState::Draining { check_ms: 0 };
+        }
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.handover != HandoverState::NotStarted
+    }
+
+    /// Returns when draining continues.
+    pub(super) fn drain_ms(&self) -> Option<u64> {
+        match self.handover {
+            HandoverState::Draining { check_ms } => Some(check_ms),
+            HandoverState::NotStarted | HandoverState::HandedOver => None,
+        }
+    }
+
+    /// Returns whether every live stage is logged, and only ids with an aborted stage still have a grant.
+    pub fn is_drained(&self) -> bool {
+        let is_aborted = |id: &Arc<str>| {
+            let transaction = self.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
+            transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
+        };
+        self.by_number.values().filter_map(|id| self.live(id)).all(Stage::is_logged)
+            && self.placement.granted.iter().all(is_aborted)
+    }
+
+    /// Stops draining, unless the list is proposed already.
+    pub fn end_drain(&mut self) {
+        if self.drain_ms().is_some() {
+            self.handover = HandoverState::NotStarted;
+        }
+    }
 }

@@ -5,27 +5,29 @@
 
 use std::sync::Arc;
 
+use super::stages::StageHandler;
 use super::{PendingEndKind, PendingEndTxn};
 use crate::config::limits;
-use crate::leader::proposals::Purpose;
+use crate::leader::EventContext;
+use crate::leader::groups::offsets::Fetches;
+use crate::leader::proposals::{Proposals, Purpose};
 use crate::leader::request::{InitProducerId, Response, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::command::{self, Command, Outcome};
 use crate::types::Refusal;
 
-impl Leader {
-    /// Handles InitProducerId without a transactional id.
-    pub(in crate::leader) fn init_idempotent(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        token: Token,
-        request: &InitProducerId,
-    ) {
-        let command =
-            command::InitProducerId { transactional_id: None, timeout_ms: request.timeout_ms, given: request.given };
-        self.proposals.propose(cx, Command::InitProducerId(command), Purpose::ProducerId(token));
-    }
+/// Handles InitProducerId without a transactional id.
+pub(in crate::leader) fn init_idempotent(
+    cx: &mut EventContext<'_>,
+    proposals: &mut Proposals,
+    token: Token,
+    request: &InitProducerId,
+) {
+    let command =
+        command::InitProducerId { transactional_id: None, timeout_ms: request.timeout_ms, given: request.given };
+    proposals.propose(cx, Command::InitProducerId(command), Purpose::ProducerId(token));
+}
 
+impl StageHandler<'_> {
     /// Handles InitProducerId with a transactional id.
     pub(super) fn init_transactional(
         &mut self,
@@ -62,25 +64,24 @@ impl Leader {
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        pending_end: &PendingEndTxn,
         outcome: &Outcome,
-    ) {
+    ) -> (Fetches, Response) {
         let Outcome::ProducerId(result) = outcome else { unreachable!("InitProducerId has a ProducerId outcome") };
         let stage = self.transactions.entry(id).stage.as_ref();
-        match *result {
+        let fetches = match *result {
             Ok(producer) if stage.is_none_or(|stage| stage.producer != producer) => {
                 // As in Kafka, this aborts the open transaction. One that the broker aborted is already counted.
                 let aborted = self.close_stage(id).is_some_and(|stage| stage.is_live());
                 self.stats.aborted += u64::from(aborted);
                 self.transactions.entry(id).handled = Some(producer);
-                self.answer_fetches(cx);
+                Fetches::Retry
             }
-            Ok(_) | Err(_) => self.resume_stage(cx, id),
-        }
-        let response = result.map_or_else(Response::Refused, Response::ProducerId);
+            Ok(_) | Err(_) => {
+                self.resume_stage(cx, id);
+                Fetches::Unaffected
+            }
+        };
         self.stats.fenced += u64::from(*result == Err(Refusal::ProducerFenced));
-        for token in &pending_end.waiters {
-            cx.reply_applied(*token, response.clone());
-        }
+        (fetches, result.map_or_else(Response::Refused, Response::ProducerId))
     }
 }

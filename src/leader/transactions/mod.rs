@@ -11,53 +11,52 @@ mod begin;
 pub(super) mod connections;
 pub mod describe;
 mod end_txn;
-pub(super) mod handover;
-mod init_producer_id;
+mod handover;
+pub(super) mod init_producer_id;
 pub(super) mod logged;
 pub(super) mod placement;
 mod principals;
 mod promotion;
 mod queries;
-mod queue;
-mod replicated;
+pub(super) mod queue;
+pub(super) mod replicated;
 mod restartable;
 mod send_order;
 pub(super) mod stage;
 mod staged_offsets;
-pub(super) mod writes;
+pub(super) mod stages;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::proposals::Purpose;
 use super::request::{Caller, Request, Response, Token};
-use super::{EventContext, Leader, Ticket};
-use crate::config::limits;
-use crate::state::command::{Command, TxnBegin};
+use super::{EventContext, StagingSettings, Ticket};
 use crate::state::transactions::TransactionalId;
-use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal};
-use aborts::AbortCause;
+use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal, TopicPartition};
+use aborts::Aborts;
 use connections::{Class, Newest};
-use placement::Activity;
+use handover::HandoverState;
+use placement::{Activity, Placement, StagingStats};
 use principals::PrincipalBytes;
 use stage::steps::Steps;
 use stage::{Begin, Stage, Usage};
 
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
-struct PendingEndTxn {
+pub(super) struct PendingEndTxn {
     /// The proposal's ticket.
-    pub ticket: Ticket,
+    ticket: Ticket,
     /// The request that was proposed.
-    pub kind: PendingEndKind,
+    kind: PendingEndKind,
     /// The requests that wait for the outcome.
-    pub waiters: Vec<Token>,
+    waiters: Vec<Token>,
     /// Groups whose rebalances wait for the result.
     pub held: Vec<Arc<str>>,
     /// When it was proposed (monotonic).
-    pub proposed_ms: u64,
+    proposed_ms: u64,
     /// The proposal timed out, so the id is blocked.
-    pub unknown: bool,
+    unknown: bool,
 }
 
 /// The request behind a [`PendingEndTxn`].
@@ -127,6 +126,8 @@ impl Transaction {
 }
 
 /// The transactional ids used in this term. Bounded by the ids in the replicated state.
+///
+/// The fields from `staging` on outlast the term.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// By transactional id.
@@ -144,12 +145,21 @@ pub(super) struct Transactions {
     /// The bytes of the live stages, by the principal that first produced to each.
     by_principal: PrincipalBytes,
     last_number: u64,
+    placement: Placement,
+    handover: HandoverState,
+    pub staging: StagingSettings,
+    /// The partitions that have too many aborted transactions, and so take new ones in commit order.
+    crowded: BTreeSet<TopicPartition>,
+    aborts: Aborts,
+    staging_stats: StagingStats,
 }
 
 impl Transactions {
     /// Refuses the waiting requests, and drops all stages.
     pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
-        for transaction in std::mem::take(self).by_id.into_values() {
+        let Self { by_id, staging, crowded, aborts, staging_stats, .. } = std::mem::take(self);
+        *self = Self { staging, crowded, aborts, staging_stats, ..Self::default() };
+        for transaction in by_id.into_values() {
             let acks = transaction.stage.into_iter().flat_map(|mut stage| stage.take_acks());
             acks.for_each(|(token, _)| refuse(token, Refusal::FateUnknown));
             let waiters = transaction.pending_end.into_iter().flat_map(|pending_end| pending_end.waiters);
@@ -274,6 +284,13 @@ impl Transactions {
             }
         }
     }
+
+    /// Records the connection of a validated request. Returns false for a stale TV1 request, which must not be
+    /// executed.
+    fn is_in_time(&mut self, id: &Arc<str>, txn_caller: TxnCaller) -> bool {
+        let newest = self.entry(id).connections.note(txn_caller.producer, txn_caller.class, txn_caller.connection);
+        newest || !txn_caller.tv1
+    }
 }
 
 /// The producer and connection of a transactional request.
@@ -319,103 +336,14 @@ pub(super) fn is_lost(cx: &EventContext<'_>, id: &str, state: &TransactionalId, 
         || !tv1 && !transactions.is_clean(id, state, cx.term)
 }
 
-impl Leader {
-    /// Records the connection of a validated request. Returns false for a stale TV1 request, which must not be
-    /// executed.
-    pub(super) fn is_in_time(&mut self, id: &Arc<str>, txn_caller: TxnCaller) -> bool {
-        let newest =
-            self.transactions.entry(id).connections.note(txn_caller.producer, txn_caller.class, txn_caller.connection);
-        newest || !txn_caller.tv1
-    }
-
-    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction, and one
-    /// that appends makes it a logged one.
-    pub(super) fn open_stage(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        txn_caller: TxnCaller,
-    ) -> Result<(), Refusal> {
-        let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
-        let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
-        if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
-            if self.expiry.expiring.contains(id) {
-                return Err(Refusal::Overloaded);
-            }
-            // Close the stage of an older epoch. Its waiting requests get a retriable error.
-            for (token, _) in self.close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default() {
-                cx.reply(token, Response::Refused(Refusal::FateUnknown));
-            }
-            let lost = is_lost(cx, id, state, txn_caller.tv1);
-            if !lost && self.transactions.by_number.len() >= limits::STAGES_MAX {
-                return Err(Refusal::Overloaded);
-            }
-            let number = self.transactions.next_number();
-            let deadline_ms = cx.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
-            let mut stage = Stage::new(txn_caller.producer, number, cx.now, deadline_ms);
-            if lost {
-                stage.abort(AbortCause::LeaderLost);
-                self.aborts.report(id, AbortCause::LeaderLost);
-            } else if txn_caller.appends || !self.opens_in_memory(cx, id, txn_caller.tv1) {
-                stage.steps = Some(Steps::default());
-            }
-            let promotion_ms = self.promotion_ms(&stage).filter(|_| !lost);
-            self.transactions.entry(id).stage = Some(stage);
-            self.transactions.list(id);
-            if let Some(check_ms) = promotion_ms {
-                self.transactions.check_promotion_at(id, check_ms);
-            }
-        }
-        if txn_caller.appends {
-            // The request's acknowledgement proposes the step.
-            self.begin_promotion(id);
-        }
-        let has_grant = txn_caller.tv1 && self.has_tv1_grant(cx, id);
-        let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
-        if txn_caller.tv1 && !stage.gated {
-            stage.gated = true;
-            // A logged stage needs no begin marker: its steps show that it was open.
-            if stage.is_live() && stage.steps.is_none() && !has_grant {
-                let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
-                let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
-                stage.begin = Begin::Proposed(ticket);
-            }
-        }
-        Ok(())
-    }
-
-    /// Acknowledges a staged request: at once, when the begin marker is applied, or when the log has what it staged.
-    pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
-        let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut());
-        match stage {
-            Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
-            Some(stage) if matches!(stage.begin, Begin::Proposed(_)) => {
-                if stage.acks.len() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
-                    return cx.reply(token, Response::Refused(Refusal::Overloaded));
-                }
-                stage.acks.push((token, response));
-            }
-            Some(stage) => {
-                (stage.acknowledged, stage.active_ms) = (true, cx.now.mono_ms);
-                cx.reply(token, response);
-            }
-            None => cx.reply(token, response),
-        }
-    }
-
-    /// Removes the stage of a transaction that has ended or never began.
-    pub(super) fn close_stage(&mut self, id: &str) -> Option<Stage> {
-        if self.transactions.by_id.get(id)?.live().is_some() {
-            self.transactions.unlist(id);
-        }
-        self.transactions.free_aborted_offsets(id);
-        let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
-        self.produces.admission.ended(stage.producer.producer_id);
-        Some(stage)
-    }
-}
-
 impl PendingEndTxn {
+    /// Answers the waiting requests with the outcome of the applied entry.
+    pub fn reply_applied(&self, cx: &mut EventContext<'_>, response: &Response) {
+        for token in &self.waiters {
+            cx.reply_applied(*token, response.clone());
+        }
+    }
+
     /// Returns whether `request` is a retry of the EndTxn in flight.
     fn is_same(&self, request: &Request) -> bool {
         let Request::EndTxn(end) = request else { return false };

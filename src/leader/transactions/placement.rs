@@ -10,12 +10,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::Transactions;
 use super::aborts::AbortCause;
 use super::logged::LoggedReason;
+use super::stages::StageHandler;
 use crate::config::limits;
+use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::Caller;
-use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
 
@@ -33,41 +35,6 @@ const THRESHOLD_MS_MAX: u64 = 2_000;
 const TIMEOUT_MS_MAX: i32 = 60_000;
 /// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
 const LOGGED_ID_PREFIXES: [&str; 2] = ["jet.job-", "connect-cluster-"];
-
-/// How a leader stages transactions, beyond [`LeaderSettings`](crate::leader::LeaderSettings).
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct StagingSettings {
-    /// `katomic.txn.staging=auto`. [`replicated_staging`](crate::leader::LeaderSettings::replicated_staging) takes
-    /// precedence.
-    pub auto: bool,
-    /// `katomic.txn.logged.id.prefixes`: transactional ids whose transactions are always logged.
-    pub logged_id_prefixes: Vec<String>,
-    /// `katomic.txn.bytes.max`: the size limit of one transaction.
-    pub txn_bytes_max: usize,
-    /// `katomic.txn.restartable.id.prefixes`: transactional ids whose TV1 transactions need no begin marker.
-    pub restartable_id_prefixes: Vec<String>,
-    /// `katomic.atomic.receipt.ms` of this node.
-    pub(crate) receipt_ms: i64,
-    /// `katomic.default.txn.order=send` on this node.
-    pub(crate) is_send_order_default: bool,
-    /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
-    pub(crate) super_users: std::collections::BTreeSet<String>,
-}
-
-impl Default for StagingSettings {
-    fn default() -> Self {
-        Self {
-            auto: false,
-            logged_id_prefixes: Vec::new(),
-            txn_bytes_max: limits::TXN_BYTES_DEFAULT,
-            restartable_id_prefixes: Vec::new(),
-            receipt_ms: limits::RECEIPT_MS_DEFAULT,
-            is_send_order_default: false,
-            super_users: [].into(),
-        }
-    }
-}
 
 /// The value of `katomic.txn.staging` for one term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -156,60 +123,31 @@ fn repeats_lost_transactions(caller: &Caller) -> bool {
     caller.is_librdkafka() || matches!(&*caller.software, "apache-kafka-java" | "kgo" | "sarama")
 }
 
-impl Leader {
-    /// Replaces the staging settings. A change of mode takes effect in the next term.
-    pub fn change_staging(&mut self, staging: StagingSettings) {
-        self.staging = staging;
-    }
-
-    /// Returns counts for metrics.
-    pub(crate) fn staging_stats(&self) -> StagingStats {
-        let logged_bytes = self.transactions.usage.logged_bytes as u64;
-        StagingStats { logged_bytes, aborts: self.aborts.counts, ..self.staging_stats }
-    }
-
+impl StageHandler<'_> {
     /// Fixes the mode of a term that starts.
-    pub(in crate::leader) fn start_placement(&mut self, cx: &mut EventContext<'_>) {
-        let mode = match (self.settings.replicated_staging, self.staging.auto) {
+    pub fn start_placement(&mut self, cx: &mut EventContext<'_>) {
+        let mode = match (self.settings.replicated_staging, self.transactions.staging.auto) {
             (true, _) => Mode::Replicated,
             (false, true) => Mode::Auto,
             (false, false) => Mode::Memory,
         };
-        self.placement = Placement { mode, ..Placement::default() };
+        self.transactions.placement = Placement { mode, ..Placement::default() };
         self.declare_staging(cx);
     }
 
-    /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
-    pub(in crate::leader) fn mode(&self, machine: &Machine) -> Mode {
-        if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
-    }
-
     /// Proposes this leader's staging mode, unless the log has it already. A repeated entry changes nothing.
-    pub(in crate::leader) fn declare_staging(&mut self, cx: &mut EventContext<'_>) {
-        let replicated = self.mode(cx.machine) != Mode::Memory;
+    pub fn declare_staging(&mut self, cx: &mut EventContext<'_>) {
+        let replicated = self.transactions.mode(cx.machine) != Mode::Memory;
         if cx.machine.transactions().staging_is_replicated() != replicated {
             self.proposals.propose(cx, Command::TxnStaging { replicated }, Purpose::Nothing);
         }
     }
 
-    /// Returns whether a transaction that this id opens now is kept in memory.
-    pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
-        let transactions = cx.machine.transactions();
-        match self.mode(cx.machine) {
-            _ if self.is_draining() => false,
-            Mode::Replicated => false,
-            Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
-            Mode::Auto => {
-                let busy = self.transactions.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
-                busy && (tv1 || transactions.grant(id) == Some(cx.term))
-            }
-        }
-    }
-
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
     pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
-        let (now_ms, threshold_ms, mode) = (cx.now.mono_ms, self.placement.threshold_ms(), self.mode(cx.machine));
-        let lasting = self.lasting_reason(cx.machine, id, caller);
+        let (now_ms, threshold_ms, mode) =
+            (cx.now.mono_ms, self.transactions.placement.threshold_ms(), self.transactions.mode(cx.machine));
+        let lasting = self.transactions.lasting_reason(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.live();
         let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
@@ -239,46 +177,14 @@ impl Leader {
         activity.is_busy(now_ms)
     }
 
-    /// Returns why this producer's transactions are logged however it behaves.
-    fn lasting_reason(&self, machine: &Machine, id: &str, caller: &Caller) -> Option<LoggedReason> {
-        let is_framework = || caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
-        Some(match self.mode(machine) {
-            mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
-            _ if self.is_listed(id) => LoggedReason::IdPrefix,
-            Mode::Memory => return None,
-            _ if LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) => LoggedReason::IdPrefix,
-            _ if is_framework() => LoggedReason::Framework,
-            _ if !repeats_lost_transactions(caller) => LoggedReason::Client,
-            _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
-                LoggedReason::Timeout
-            }
-            _ => return None,
-        })
-    }
-
-    /// Returns why the last commit of this id in this term was logged, if it was.
-    pub(crate) fn logged_reason(&self, id: &str) -> Option<LoggedReason> {
-        self.transactions.by_id.get(id)?.activity.logged
-    }
-
-    fn is_listed(&self, id: &str) -> bool {
-        self.staging.logged_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
-    }
-
-    /// Notes that a commit with a grant is proposed.
-    pub(super) fn note_grant(&mut self, cx: &EventContext<'_>, id: &Arc<str>) {
-        self.placement.granted.insert(id.clone());
-        self.placement.sweep_ms.get_or_insert(cx.now.mono_ms + SWEEP_MS);
-    }
-
     /// Revokes the grants of idle ids, or of all ids before a planned stop.
     ///
     /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
     /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
-    pub(in crate::leader) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
-        let (now_ms, draining) = (cx.now.mono_ms, self.is_draining());
+    pub(super) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
+        let (now_ms, draining) = (cx.now.mono_ms, self.transactions.is_draining());
         let (mut ids, mut bytes) = (Vec::new(), 0);
-        self.placement.granted.retain(|id| {
+        self.transactions.placement.granted.retain(|id| {
             let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
             if transaction.pending_end.is_some() {
                 return true;
@@ -300,6 +206,65 @@ impl Leader {
             self.proposals.propose(cx, Command::RevokeGrants(ids), Purpose::Nothing);
         }
         let next_ms = if bytes < limits::EXPIRED_NAME_BYTES_MAX { now_ms + SWEEP_MS } else { now_ms };
-        self.placement.sweep_ms = (!self.placement.granted.is_empty()).then_some(next_ms);
+        self.transactions.placement.sweep_ms = (!self.transactions.placement.granted.is_empty()).then_some(next_ms);
+    }
+}
+
+impl Transactions {
+    /// Returns counts for metrics.
+    pub fn staging_stats(&self) -> StagingStats {
+        let logged_bytes = self.usage.logged_bytes as u64;
+        StagingStats { logged_bytes, aborts: self.aborts.counts, ..self.staging_stats }
+    }
+
+    /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
+    pub(super) fn mode(&self, machine: &Machine) -> Mode {
+        if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
+    }
+
+    /// Returns whether a transaction that this id opens now is kept in memory.
+    pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
+        let transactions = cx.machine.transactions();
+        match self.mode(cx.machine) {
+            _ if self.is_draining() => false,
+            Mode::Replicated => false,
+            Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
+            Mode::Auto => {
+                let busy = self.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
+                busy && (tv1 || transactions.grant(id) == Some(cx.term))
+            }
+        }
+    }
+
+    /// Returns why this producer's transactions are logged however it behaves.
+    fn lasting_reason(&self, machine: &Machine, id: &str, caller: &Caller) -> Option<LoggedReason> {
+        let is_framework = || caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
+        Some(match self.mode(machine) {
+            mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
+            _ if self.is_listed(id) => LoggedReason::IdPrefix,
+            Mode::Memory => return None,
+            _ if LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) => LoggedReason::IdPrefix,
+            _ if is_framework() => LoggedReason::Framework,
+            _ if !repeats_lost_transactions(caller) => LoggedReason::Client,
+            _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
+                LoggedReason::Timeout
+            }
+            _ => return None,
+        })
+    }
+
+    /// Returns why the last commit of this id in this term was logged, if it was.
+    pub fn logged_reason(&self, id: &str) -> Option<LoggedReason> {
+        self.by_id.get(id)?.activity.logged
+    }
+
+    fn is_listed(&self, id: &str) -> bool {
+        self.staging.logged_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+    }
+
+    /// Notes that a commit with a grant is proposed.
+    pub(super) fn note_grant(&mut self, cx: &EventContext<'_>, id: &Arc<str>) {
+        self.placement.granted.insert(id.clone());
+        self.placement.sweep_ms.get_or_insert(cx.now.mono_ms + SWEEP_MS);
     }
 }

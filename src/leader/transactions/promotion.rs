@@ -7,15 +7,18 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::placement::Mode;
+use super::queue::TransactionHandler;
 use super::stage::{Begin, Stage};
+use super::stages::StageHandler;
 use crate::config::limits;
-use crate::leader::{EventContext, Leader};
+use crate::leader::EventContext;
 
 /// Under `auto`, a transaction is promoted at this age even if its client keeps sending.
 const AGE_MS_MAX: u64 = 1_000;
 
-impl Leader {
+impl TransactionHandler<'_> {
     /// Promotes a stage that has grown too large for one entry, or for the memory budget that it shares with outbox
     /// workers.
     ///
@@ -23,32 +26,30 @@ impl Leader {
     pub(super) fn promote_if_large(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         let Some(stage) = self.transactions.live(id).filter(|stage| stage.steps.is_none()) else { return };
         let over_entry = stage.entry_bytes > self.settings.entry_bytes_max;
-        while !over_entry && self.is_over_budget() && self.flush_first(cx) {}
+        while !over_entry && self.is_over_budget() && self.flush_handler().flush_first(cx) {}
         if over_entry || self.is_over_budget() {
-            self.promote(cx, id);
+            self.stage_handler().promote(cx, id);
         }
     }
 
     fn is_over_budget(&self) -> bool {
         self.transactions.usage.memory_bytes + self.outbox.staged_bytes() > self.settings.staged_bytes_max
     }
+}
 
-    /// Returns when an in-memory stage is promoted if its client sends nothing more. None if time does not promote it.
-    pub(super) fn promotion_ms(&self, stage: &Stage) -> Option<u64> {
-        let threshold_ms = self.placement.threshold_ms();
-        let due_ms = (stage.active_ms + threshold_ms).min(stage.opened_ms + AGE_MS_MAX.max(threshold_ms));
-        (self.placement.mode == Mode::Auto && stage.steps.is_none()).then_some(due_ms)
-    }
-
+impl StageHandler<'_> {
     /// Promotes the stages that are old or whose client is silent. Requests do not move the timer, so it is reset here.
-    pub(in crate::leader) fn promote_silent(&mut self, cx: &mut EventContext<'_>) {
+    pub(super) fn promote_silent(&mut self, cx: &mut EventContext<'_>) {
         let now_ms = cx.now.mono_ms;
         while let Some(id) = self.transactions.take_due_promotion(now_ms) {
-            let Some(due_ms) = self.transactions.live(&id).and_then(|stage| self.promotion_ms(stage)) else { continue };
+            let Some(due_ms) = self.transactions.live(&id).and_then(|stage| self.transactions.promotion_ms(stage))
+            else {
+                continue;
+            };
             if due_ms > now_ms {
                 self.transactions.check_promotion_at(&id, due_ms);
             } else if !self.promote_if_capacity(cx, &id) {
-                self.transactions.check_promotion_at(&id, now_ms + self.placement.threshold_ms());
+                self.transactions.check_promotion_at(&id, now_ms + self.transactions.placement.threshold_ms());
             }
         }
     }
@@ -68,22 +69,31 @@ impl Leader {
 
     /// Starts the promotion. Returns false if the stage is not in memory, or an entry of its id is in flight.
     fn promote(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
-        let has_begun = self.begin_promotion(id);
+        let has_begun = self.transactions.begin_promotion(id);
         if has_begun {
             self.write_step(cx, id);
         }
         has_begun
     }
+}
+
+impl Transactions {
+    /// Returns when an in-memory stage is promoted if its client sends nothing more. None if time does not promote it.
+    pub(super) fn promotion_ms(&self, stage: &Stage) -> Option<u64> {
+        let threshold_ms = self.placement.threshold_ms();
+        let due_ms = (stage.active_ms + threshold_ms).min(stage.opened_ms + AGE_MS_MAX.max(threshold_ms));
+        (self.placement.mode == Mode::Auto && stage.steps.is_none()).then_some(due_ms)
+    }
 
     /// Does the same, but leaves it to the caller to propose the first step.
     pub(super) fn begin_promotion(&mut self, id: &str) -> bool {
-        let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
+        let Some(transaction) = self.by_id.get_mut(id) else { return false };
         let ready = |stage: &Stage| stage.steps.is_none() && matches!(stage.begin, Begin::Absent | Begin::Applied(_));
         if transaction.pending_end.is_some() || !transaction.live().is_some_and(ready) {
             return false;
         }
         transaction.activity.reset();
-        self.transactions.update(id, Stage::promote);
+        self.update(id, Stage::promote);
         self.staging_stats.promotions += 1;
         true
     }

@@ -2,8 +2,8 @@
 
 use super::stage::{Stage, Usage};
 use super::{PendingEndKind, Transaction, Transactions};
-use crate::leader::Ticket;
 use crate::leader::request::OffsetFetch;
+use crate::leader::{Ticket, earliest};
 use crate::types::TopicPartition;
 
 impl Transactions {
@@ -28,9 +28,10 @@ impl Transactions {
         oldest.stage.as_ref().map(|stage| stage.opened_ms)
     }
 
-    /// Returns when the next transaction times out (monotonic ms).
-    pub fn next_timeout_ms(&self) -> Option<u64> {
-        self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
+    /// Returns when the next timeout, promotion, sweep of grants or drain is due (monotonic ms).
+    pub fn next_deadline_ms(&self) -> Option<u64> {
+        let timeout_ms = self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
+        earliest([timeout_ms, self.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()])
     }
 
     /// Returns whether the id has a live stage, or an EndTxn or InitProducerId in flight.

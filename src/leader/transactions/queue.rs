@@ -2,30 +2,40 @@
 
 use std::sync::Arc;
 
-use super::Queued;
 use super::handover::HandoverState;
 use super::stage::Begin;
 use super::stage::steps::Steps;
+use super::stages::StageHandler;
+use super::{Queued, Transactions};
 use crate::config::limits;
+use crate::leader::cleanup::expiry::Expiry;
+use crate::leader::groups::Groups;
+use crate::leader::outbox::Outbox;
+use crate::leader::outbox::flush::FlushHandler;
+use crate::leader::produce::Produces;
+use crate::leader::proposals::Proposals;
 use crate::leader::request::{Caller, Request, Response, Token};
-use crate::leader::{EventContext, Leader};
+use crate::leader::{EventContext, LeaderSettings, LeaderStats};
 use crate::state::Machine;
 use crate::types::Refusal;
 
-impl Leader {
+/// Decides the requests of transactional producers.
+pub(in crate::leader) struct TransactionHandler<'a> {
+    pub transactions: &'a mut Transactions,
+    pub proposals: &'a mut Proposals,
+    pub produces: &'a mut Produces,
+    pub groups: &'a mut Groups,
+    pub outbox: &'a mut Outbox,
+    pub expiry: &'a mut Expiry,
+    pub stats: &'a mut LeaderStats,
+    pub settings: &'a LeaderSettings,
+}
+
+impl TransactionHandler<'_> {
     /// Runs a request of a transactional producer, or queues it.
-    pub(in crate::leader) fn transactional(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        caller: &Caller,
-        token: Token,
-        request: Request,
-    ) {
+    pub fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         let Some(id) = request.transactional_id().cloned() else { unreachable!("dispatched as transactional") };
-        if !self.earlier_terms.note(caller.connection) {
-            return cx.reply(token, Response::Close);
-        }
-        if self.handover == HandoverState::HandedOver {
+        if self.transactions.handover == HandoverState::HandedOver {
             return cx.reply(token, Response::Refused(Refusal::NotLeader));
         }
         if let Some(transaction) = self.transactions.by_id.get_mut(&id) {
@@ -40,7 +50,7 @@ impl Leader {
             if let Some(pending_end) = pending_end.filter(|pending_end| pending_end.is_same(&request)) {
                 return pending_end.waiters.push(token);
             }
-            if !transaction.queue.is_empty() || self.must_wait(cx.machine, &id, &request) {
+            if !transaction.queue.is_empty() || self.transactions.must_wait(cx.machine, &id, &request) {
                 let caller = caller.clone();
                 return self.transactions.entry(&id).queue.push_back(Queued { caller, token, request });
             }
@@ -49,10 +59,10 @@ impl Leader {
     }
 
     /// Runs the id's queued requests until one has to wait.
-    pub(in crate::leader) fn run_queue(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+    pub fn run_queue(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         while let Some(transaction) = self.transactions.by_id.get_mut(id) {
             if transaction.is_blocked() {
-                return self.refuse_queue(cx, id, Refusal::FateUnknown);
+                return self.transactions.refuse_queue(cx, id, Refusal::FateUnknown);
             }
             let Some(next) = transaction.queue.pop_front() else { return };
             // A queued retry joins the identical EndTxn that was just proposed.
@@ -62,48 +72,24 @@ impl Leader {
                 pending_end.waiters.push(next.token);
                 continue;
             }
-            if self.must_wait(cx.machine, id, &next.request) {
+            if self.transactions.must_wait(cx.machine, id, &next.request) {
                 return self.transactions.entry(id).queue.push_front(next);
             }
             self.run(cx, id, &next.caller, next.token, next.request);
         }
     }
 
-    /// Returns whether a request must wait for a proposal in flight.
-    fn must_wait(&self, machine: &Machine, id: &str, request: &Request) -> bool {
-        let Some(transaction) = self.transactions.by_id.get(id) else { return false };
-        let stage = transaction.stage.as_ref();
-        let is_beginning = stage.is_some_and(|stage| matches!(stage.begin, Begin::Proposed(_)));
-        transaction.pending_end.is_some()
-            || match request {
-                Request::EndTxn(_) | Request::InitProducerId(_) => {
-                    is_beginning || stage.and_then(|stage| stage.steps.as_ref()).is_some_and(Steps::is_writing)
-                }
-                // The promotion must know whether there is a begin marker.
-                Request::Produce(produce) => is_beginning && self.appends(machine, id, produce),
-                _ => false,
-            }
-    }
-
-    /// Refuses all queued requests of the id.
-    pub(in crate::leader) fn refuse_queue(&mut self, cx: &mut EventContext<'_>, id: &str, refusal: Refusal) {
-        let Some(transaction) = self.transactions.by_id.get_mut(id) else { return };
-        for queued in std::mem::take(&mut transaction.queue) {
-            cx.reply(queued.token, Response::Refused(refusal));
-        }
-    }
-
     fn run(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
-        if self.fence_restartable(cx, id, token, &request) {
+        if self.stage_handler().fence_restartable(cx, id, token, &request) {
             return;
         }
         match request {
             Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
-            Request::InitProducerId(init) => self.init_transactional(cx, id, token, &init),
+            Request::InitProducerId(init) => self.stage_handler().init_transactional(cx, id, token, &init),
             Request::AddPartitionsToTxn(add) => self.add_partitions(cx, id, caller, token, add),
             Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
             Request::TxnOffsetCommit(commit) => self.stage_offsets(cx, id, caller, token, commit),
-            Request::EndTxn(end) if end.commit && self.log_opening(cx, id) => {
+            Request::EndTxn(end) if end.commit && self.stage_handler().log_opening(cx, id) => {
                 let request = Request::EndTxn(end);
                 self.transactions.entry(id).queue.push_front(Queued { caller: caller.clone(), token, request });
             }
@@ -134,6 +120,51 @@ impl Leader {
             | Request::AlterConfigs(_)
             | Request::ListTransactions
             | Request::DescribeTransactions(_) => unreachable!("dispatched as transactional"),
+        }
+    }
+
+    pub(super) fn flush_handler(&mut self) -> FlushHandler<'_> {
+        FlushHandler {
+            outbox: self.outbox,
+            proposals: self.proposals,
+            dedupe: &mut self.produces.dedupe,
+            stats: self.stats,
+        }
+    }
+
+    pub(super) fn stage_handler(&mut self) -> StageHandler<'_> {
+        StageHandler {
+            transactions: self.transactions,
+            proposals: self.proposals,
+            admission: &mut self.produces.admission,
+            stats: self.stats,
+            settings: self.settings,
+        }
+    }
+}
+
+impl Transactions {
+    /// Returns whether a request must wait for a proposal in flight.
+    fn must_wait(&self, machine: &Machine, id: &str, request: &Request) -> bool {
+        let Some(transaction) = self.by_id.get(id) else { return false };
+        let stage = transaction.stage.as_ref();
+        let is_beginning = stage.is_some_and(|stage| matches!(stage.begin, Begin::Proposed(_)));
+        transaction.pending_end.is_some()
+            || match request {
+                Request::EndTxn(_) | Request::InitProducerId(_) => {
+                    is_beginning || stage.and_then(|stage| stage.steps.as_ref()).is_some_and(Steps::is_writing)
+                }
+                // The promotion must know whether there is a begin marker.
+                Request::Produce(produce) => is_beginning && self.appends(machine, id, produce),
+                _ => false,
+            }
+    }
+
+    /// Refuses all queued requests of the id.
+    pub fn refuse_queue(&mut self, cx: &mut EventContext<'_>, id: &str, refusal: Refusal) {
+        let Some(transaction) = self.by_id.get_mut(id) else { return };
+        for queued in std::mem::take(&mut transaction.queue) {
+            cx.reply(queued.token, Response::Refused(refusal));
         }
     }
 }

@@ -14,14 +14,26 @@ use std::sync::Arc;
 use super::aborts::AbortCause;
 use super::stage::Stage;
 use super::stage::steps::{Arrival, Steps};
+use super::stages::StageHandler;
 use super::{Transaction, Transactions};
 use crate::config::limits;
+use crate::leader::groups::offsets::Fetches;
 use crate::leader::produce::dedupe::deduplicate_step;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Response, Token};
-use crate::leader::{EventContext, Leader, Ticket};
+use crate::leader::{EventContext, Ticket};
 use crate::state::command::{AppendStep, Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
+
+/// What must follow the result of a step.
+#[must_use]
+pub(in crate::leader) enum AfterStep {
+    Nothing,
+    /// After the OffsetFetches, the next step is due, and then the queued requests.
+    Continue(Fetches),
+    /// The stage was reset to the log's state. OffsetFetches are retried, and then the queued requests are refused.
+    Reset(Refusal),
+}
 
 impl Transactions {
     /// Aborts a live stage and takes it out of every index. OffsetFetch waits for the offsets of a logged one until the
@@ -55,6 +67,28 @@ impl Transactions {
             Some((id, transaction, stage.steps.as_ref()?))
         })
     }
+
+    /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
+    pub fn step_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) -> Fetches {
+        let Some(stage) = self.stage_of_step(id, ticket) else { return Fetches::Unaffected };
+        stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
+        for (token, _) in stage.take_acks() {
+            cx.reply(token, Response::Refused(Refusal::FateUnknown));
+        }
+        self.refuse_queue(cx, id, Refusal::FateUnknown);
+        Fetches::Retry
+    }
+
+    /// Returns whether an abort with offsets of this group is not logged yet, and whether one was lost or timed out.
+    pub fn abort_in_flight(&self, group: &str) -> (bool, bool) {
+        let lost = self.aborting(group).map(|(.., steps)| steps.is_in_doubt() || !steps.is_writing());
+        lost.fold((false, false), |(_, unknown), lost| (true, unknown || lost))
+    }
+
+    fn stage_of_step(&mut self, id: &str, ticket: Ticket) -> Option<&mut Stage> {
+        let stage = self.stage_mut(id)?;
+        Some(stage).filter(|stage| stage.steps.as_ref().is_some_and(|steps| steps.has(ticket)))
+    }
 }
 
 /// Returns the entry for a step. At feature level 0 nothing is promoted, and the step's log index stamps its offsets.
@@ -71,9 +105,9 @@ fn step_command(level: FeatureLevel, stamped: StampedStep, appended: usize) -> C
     Command::TxnStep(TxnStep { offsets, ..stamped.step })
 }
 
-impl Leader {
+impl StageHandler<'_> {
     /// Resumes the logged transactions when a term starts, each with its full timeout.
-    pub(in crate::leader) fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
+    pub fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
         let machine = cx.machine;
         for (id, _) in machine.transactions().replicated_stages() {
             self.recover(cx, &id.into());
@@ -93,7 +127,7 @@ impl Leader {
             self.transactions.list(id);
         }
         if let Some(old) = old {
-            self.restore_adds(cx, id, &old);
+            self.transactions.restore_adds(cx, id, &old);
         }
     }
 
@@ -123,7 +157,7 @@ impl Leader {
     }
 
     /// Proposes the steps of a logged stage that are due.
-    pub(super) fn write_step(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+    pub fn write_step(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         let Some(stage) = self.transactions.stage_mut(id) else { return };
         let level = cx.machine.feature_level();
         // At feature level 0 a step must name the index of the first one.
@@ -144,20 +178,20 @@ impl Leader {
         }
     }
 
-    /// Answers the requests that waited for a step, and proposes the next.
-    pub(in crate::leader) fn step_applied(
+    /// Answers the requests that waited for a step.
+    pub fn step_applied(
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
         ticket: Ticket,
         (index, outcome): (LogIndex, &Outcome),
-    ) {
+    ) -> AfterStep {
         if let Outcome::Staged(Err(refusal)) = outcome {
             return self.step_lost(cx, id, ticket, *refusal);
         }
-        let Some(stage) = self.stage_of_step(id, ticket) else { return };
+        let Some(stage) = self.transactions.stage_of_step(id, ticket) else { return AfterStep::Nothing };
         let live = stage.is_live();
-        let Some(steps) = &mut stage.steps else { return };
+        let Some(steps) = &mut stage.steps else { return AfterStep::Nothing };
         if let Outcome::Appended(results) = outcome {
             steps.note_appended(ticket, results);
         }
@@ -170,28 +204,26 @@ impl Leader {
         if let Some(refusal) = lost {
             return self.reset_to_log(cx, id, refusal);
         }
-        if abort_is_logged && self.transactions.free_aborted_offsets(id) {
-            self.answer_fetches(cx);
-        }
-        self.write_step(cx, id);
-        self.run_queue(cx, id);
+        AfterStep::Continue(Fetches::retry_if(abort_is_logged && self.transactions.free_aborted_offsets(id)))
     }
 
     /// Handles a step that was discarded or refused. Replicas refuse the later steps in flight too, by their numbers.
-    pub(in crate::leader) fn step_lost(
+    pub fn step_lost(
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
         ticket: Ticket,
         refusal: Refusal,
-    ) {
-        let Some(steps) = self.stage_of_step(id, ticket).and_then(|stage| stage.steps.as_mut()) else { return };
+    ) -> AfterStep {
+        let Some(steps) = self.transactions.stage_of_step(id, ticket).and_then(|stage| stage.steps.as_mut()) else {
+            return AfterStep::Nothing;
+        };
         for (token, _) in steps.take_acks() {
             cx.reply(token, Response::Refused(refusal));
         }
         steps.note_ended(ticket);
         let refusal = *steps.lost.get_or_insert(refusal);
-        self.reset_to_log(cx, id, refusal);
+        self.reset_to_log(cx, id, refusal)
     }
 
     /// Recovers from a lost step, once no other is in flight. The id is blocked until then.
@@ -199,10 +231,11 @@ impl Leader {
     /// An ordinary step was not acknowledged yet, so the stage reverts to the logged state and the client retries. A
     /// step of a promotion held acknowledged data, so the transaction is aborted. The abort is written with the next
     /// request, or by the periodic expiry check.
-    fn reset_to_log(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
-        let Some(stage) = self.transactions.stage_mut(id) else { return };
+    fn reset_to_log(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) -> AfterStep {
+        let Some(stage) = self.transactions.stage_mut(id) else { return AfterStep::Nothing };
         let Some(steps) = stage.steps.as_mut().filter(|steps| !steps.is_writing()) else {
-            return self.refuse_queue(cx, id, refusal);
+            self.transactions.refuse_queue(cx, id, refusal);
+            return AfterStep::Nothing;
         };
         let aborted = stage.aborted;
         let cause = if steps.promoting {
@@ -215,26 +248,14 @@ impl Leader {
         if let Some(cause) = cause.filter(|_| self.transactions.live(id).is_some()) {
             self.transactions.abort(id, cause);
             if aborted.is_none() {
-                self.aborts.report(id, cause);
+                self.transactions.aborts.report(id, cause);
             }
         }
-        self.answer_fetches(cx);
-        self.refuse_queue(cx, id, refusal);
-    }
-
-    /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
-    pub(in crate::leader) fn step_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
-        let Some(stage) = self.stage_of_step(id, ticket) else { return };
-        stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
-        for (token, _) in stage.take_acks() {
-            cx.reply(token, Response::Refused(Refusal::FateUnknown));
-        }
-        self.refuse_queue(cx, id, Refusal::FateUnknown);
-        self.answer_fetches(cx);
+        AfterStep::Reset(refusal)
     }
 
     /// Proposes again the lost aborts that an OffsetFetch of this group would wait for.
-    pub(in crate::leader) fn write_lost_aborts(&mut self, cx: &mut EventContext<'_>, group: &str) {
+    pub fn write_lost_aborts(&mut self, cx: &mut EventContext<'_>, group: &str) {
         let aborting =
             self.transactions.aborting(group).filter(|(_, transaction, _)| transaction.pending_end.is_none());
         let ids: Vec<Arc<str>> = aborting.map(|(id, ..)| id.clone()).collect();
@@ -243,7 +264,7 @@ impl Leader {
 
     /// Repeats lost proposals that no request waits for: the staging mode, and aborts. Without the abort, the log would
     /// keep the batches of a client that is gone.
-    pub(in crate::leader) fn write_again(&mut self, cx: &mut EventContext<'_>) {
+    pub fn write_again(&mut self, cx: &mut EventContext<'_>) {
         self.declare_staging(cx);
         let is_lost = |transaction: &Transaction| {
             let steps = transaction.stage.as_ref().and_then(|stage| stage.steps.as_ref());
@@ -253,16 +274,5 @@ impl Leader {
         let capacity = limits::PROPOSALS_IN_FLIGHT_MAX.saturating_sub(self.proposals.len());
         let ids: Vec<Arc<str>> = lost.map(|(id, _)| id.clone()).take(capacity).collect();
         ids.iter().for_each(|id| self.write_step(cx, id));
-    }
-
-    /// Returns whether an abort with offsets of this group is not logged yet, and whether one was lost or timed out.
-    pub(in crate::leader) fn abort_in_flight(&self, group: &str) -> (bool, bool) {
-        let lost = self.transactions.aborting(group).map(|(.., steps)| steps.is_in_doubt() || !steps.is_writing());
-        lost.fold((false, false), |(_, unknown), lost| (true, unknown || lost))
-    }
-
-    fn stage_of_step(&mut self, id: &str, ticket: Ticket) -> Option<&mut Stage> {
-        let stage = self.transactions.stage_mut(id)?;
-        Some(stage).filter(|stage| stage.steps.as_ref().is_some_and(|steps| steps.has(ticket)))
     }
 }

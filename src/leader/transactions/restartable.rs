@@ -6,28 +6,17 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::aborts::AbortCause;
 use super::placement::Mode;
+use super::stages::StageHandler;
+use crate::leader::EventContext;
 use crate::leader::request::{Caller, Request, Response, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::types::Refusal;
 
-impl Leader {
-    /// Returns whether the TV1 commits of this id and client carry a grant while the producer is busy.
-    pub(super) fn is_restartable(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
-        // A leader without this level would not fence.
-        machine.feature_level() >= FeatureLevel::ATOMIC
-            && self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
-            && (caller.is_librdkafka() || &*caller.software == "apache-kafka-java")
-    }
-
-    /// Returns whether an in-memory TV1 transaction of this id needs no begin marker.
-    pub(super) fn has_tv1_grant(&self, cx: &EventContext<'_>, id: &str) -> bool {
-        self.mode(cx.machine) == Mode::Auto && cx.machine.transactions().tv1_grant(id) == Some(cx.term)
-    }
-
+impl StageHandler<'_> {
     /// Refuses a request if an earlier leader gave its id a TV1 grant. Returns whether it did. Only the InitProducerId
     /// of a new producer passes.
     pub(super) fn fence_restartable(
@@ -51,8 +40,23 @@ impl Leader {
         }
         self.stats.fenced += 1;
         if !std::mem::replace(&mut self.transactions.entry(id).is_fence_reported, true) {
-            self.aborts.report(id, AbortCause::RestartableFenced);
+            self.transactions.aborts.report(id, AbortCause::RestartableFenced);
         }
         true
+    }
+}
+
+impl Transactions {
+    /// Returns whether the TV1 commits of this id and client carry a grant while the producer is busy.
+    pub(super) fn is_restartable(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
+        // A leader without this level would not fence.
+        machine.feature_level() >= FeatureLevel::ATOMIC
+            && self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+            && (caller.is_librdkafka() || &*caller.software == "apache-kafka-java")
+    }
+
+    /// Returns whether an in-memory TV1 transaction of this id needs no begin marker.
+    pub(super) fn has_tv1_grant(&self, cx: &EventContext<'_>, id: &str) -> bool {
+        self.mode(cx.machine) == Mode::Auto && cx.machine.transactions().tv1_grant(id) == Some(cx.term)
     }
 }

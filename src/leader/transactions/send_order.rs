@@ -6,23 +6,50 @@
 
 use std::sync::Arc;
 
-use super::TxnCaller;
+use super::stages::StageHandler;
+use super::{Transactions, TxnCaller};
+use crate::leader::EventContext;
 use crate::leader::produce::sequences::staged;
 use crate::leader::request::{Acked, Produce, Token};
-use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDER};
 use crate::types::{RecordBatch, Refusal, TopicPartition};
 
-impl Leader {
+impl StageHandler<'_> {
+    /// Queues a batch of a live, logged stage for its next step. `part` names its place in a response, which gets its
+    /// offset when the step is applied. If the broker aborts the transaction before that, the result here stays.
+    pub(super) fn append_batch(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &Arc<str>,
+        (txn_caller, part): (TxnCaller, (Token, usize)),
+        (at, batch): (TopicPartition, &RecordBatch),
+    ) -> Result<Acked, Refusal> {
+        let is_first = self.transactions.live(id).is_some_and(|stage| stage.has_send_order(at).is_none());
+        // Apply accepts any first sequence of such a producer, whose topic may have been deleted and created again.
+        if is_first && batch.base_sequence() != 0 && cx.machine.producers().at(batch.producer_id(), at).is_none() {
+            // A TV2 transaction begins at sequence 0, unless it continues the epoch of an aborted TV1 transaction.
+            if !txn_caller.tv1 && !cx.machine.producers().may_skip(txn_caller.producer) {
+                return Err(Refusal::OutOfOrderSequenceNumber);
+            }
+            if !self.admission.may_begin_staged(cx.now.mono_ms, at, batch) {
+                return Err(Refusal::Overloaded);
+            }
+        }
+        self.transactions.update(id, |stage| stage.append(cx.machine, at, batch, part));
+        Ok(staged(cx.machine, at, batch, None))
+    }
+}
+
+impl Transactions {
     /// Says whether a partition has too many aborted transactions. Returns whether that is a change.
-    pub(crate) fn set_crowded(&mut self, of: TopicPartition, is_crowded: bool) -> bool {
+    pub fn set_crowded(&mut self, of: TopicPartition, is_crowded: bool) -> bool {
         if is_crowded { self.crowded.insert(of) } else { self.crowded.remove(&of) }
     }
 
     /// Says that no partition has.
-    pub(crate) fn clear_crowded(&mut self) {
+    pub fn clear_crowded(&mut self) {
         self.crowded.clear();
     }
 
@@ -40,36 +67,12 @@ impl Leader {
 
     /// Returns whether the id's next batch for this partition has send order.
     pub(super) fn has_send_order(&self, machine: &Machine, id: &str, at: TopicPartition) -> bool {
-        let fixed = self.transactions.live(id).and_then(|stage| stage.has_send_order(at));
+        let fixed = self.live(id).and_then(|stage| stage.has_send_order(at));
         fixed.unwrap_or_else(|| self.begins_in_send_order(machine, at))
     }
 
     /// Returns whether a Produce has such a batch.
     pub(super) fn appends(&self, machine: &Machine, id: &str, produce: &Produce) -> bool {
         produce.batches.iter().any(|(at, _)| self.has_send_order(machine, id, *at))
-    }
-
-    /// Queues a batch of a live, logged stage for its next step. `part` names its place in a response, which gets its
-    /// offset when the step is applied. If the broker aborts the transaction before that, the result here stays.
-    pub(super) fn append_batch(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        (txn_caller, part): (TxnCaller, (Token, usize)),
-        (at, batch): (TopicPartition, &RecordBatch),
-    ) -> Result<Acked, Refusal> {
-        let is_first = self.transactions.live(id).is_some_and(|stage| stage.has_send_order(at).is_none());
-        // Apply accepts any first sequence of such a producer, whose topic may have been deleted and created again.
-        if is_first && batch.base_sequence() != 0 && cx.machine.producers().at(batch.producer_id(), at).is_none() {
-            // A TV2 transaction begins at sequence 0, unless it continues the epoch of an aborted TV1 transaction.
-            if !txn_caller.tv1 && !cx.machine.producers().may_skip(txn_caller.producer) {
-                return Err(Refusal::OutOfOrderSequenceNumber);
-            }
-            if !self.produces.admission.may_begin_staged(cx.now.mono_ms, at, batch) {
-                return Err(Refusal::Overloaded);
-            }
-        }
-        self.transactions.update(id, |stage| stage.append(cx.machine, at, batch, part));
-        Ok(staged(cx.machine, at, batch, None))
     }
 }

@@ -6,39 +6,20 @@
 
 use std::sync::Arc;
 
+use super::Transactions;
 use super::aborts::AbortCause;
+use super::queue::TransactionHandler;
 use super::stage::StagedOffset;
+use super::stages::StageHandler;
+use crate::leader::EventContext;
 use crate::leader::request::{Caller, OffsetFetch};
-use crate::leader::{EventContext, Leader};
 
-impl Leader {
-    /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only
-    /// marked.
-    pub(in crate::leader) fn abort_stages_of_member(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        group: &str,
-        member_id: &str,
-    ) {
-        for id in self.ids_with_offset(group, |offset| *offset.member.member_id == *member_id) {
-            self.transactions.update(&id, |stage| stage.member_expelled = true);
-            self.abort_stage(cx, &id, AbortCause::MemberExpelled);
-        }
-    }
-
-    /// Resumes a stage that an EndTxn or InitProducerId left unchanged. Aborts it if its member was expelled meanwhile.
-    pub(super) fn resume_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
-        self.transactions.start_clock(id);
-        if self.transactions.live(id).is_some_and(|stage| stage.member_expelled) {
-            self.abort_stage(cx, id, AbortCause::MemberExpelled);
-        }
-    }
-
+impl TransactionHandler<'_> {
     /// Aborts the transactions in which former owners staged offsets that a member is about to fetch. Returns the ids
     /// that could not be aborted because their EndTxn or InitProducerId is in flight.
     ///
     /// A client that is not a member of the group, such as a lag monitor, aborts nothing.
-    pub(in crate::leader) fn abort_former_owners(
+    pub fn abort_former_owners(
         &mut self,
         cx: &mut EventContext<'_>,
         caller: &Caller,
@@ -53,20 +34,41 @@ impl Leader {
         }
         let mut requested = request.partitions.clone();
         requested.iter_mut().for_each(|requested| requested.sort_unstable());
-        let mut ids = self.ids_with_offset(&request.group, |StagedOffset { write, member, .. }| {
+        let mut ids = self.transactions.ids_with_offset(&request.group, |StagedOffset { write, member, .. }| {
             requested.as_ref().is_none_or(|requested| requested.binary_search(&write.of).is_ok())
                 && !self.groups.still_owns(cx.machine, member, &[write.of])
         });
-        ids.iter().for_each(|id| self.abort_stage(cx, id, AbortCause::OffsetsRead));
+        ids.iter().for_each(|id| self.stage_handler().abort_stage(cx, id, AbortCause::OffsetsRead));
         ids.retain(|id| self.transactions.live(id).is_some());
         ids
     }
+}
 
+impl StageHandler<'_> {
+    /// Aborts the transactions in which an expelled member staged offsets. One whose EndTxn is in flight is only
+    /// marked.
+    pub fn abort_stages_of_member(&mut self, cx: &mut EventContext<'_>, group: &str, member_id: &str) {
+        for id in self.transactions.ids_with_offset(group, |offset| *offset.member.member_id == *member_id) {
+            self.transactions.update(&id, |stage| stage.member_expelled = true);
+            self.abort_stage(cx, &id, AbortCause::MemberExpelled);
+        }
+    }
+
+    /// Resumes a stage that an EndTxn or InitProducerId left unchanged. Aborts it if its member was expelled meanwhile.
+    pub(super) fn resume_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
+        self.transactions.start_clock(id);
+        if self.transactions.live(id).is_some_and(|stage| stage.member_expelled) {
+            self.abort_stage(cx, id, AbortCause::MemberExpelled);
+        }
+    }
+}
+
+impl Transactions {
     /// Returns the ids whose live stage has an offset of the group that matches the predicate.
     fn ids_with_offset(&self, group: &str, matches: impl Fn(&StagedOffset) -> bool) -> Vec<Arc<str>> {
-        let ids = self.transactions.by_group.get(group).into_iter().flatten();
+        let ids = self.by_group.get(group).into_iter().flatten();
         let has_one = |id: &&Arc<str>| {
-            let offsets = self.transactions.live(id).and_then(|stage| stage.offsets.get(group));
+            let offsets = self.live(id).and_then(|stage| stage.offsets.get(group));
             offsets.is_some_and(|offsets| offsets.values().any(&matches))
         };
         ids.filter(has_one).cloned().collect()

@@ -10,17 +10,21 @@ use std::sync::Arc;
 
 use super::aborts::AbortCause;
 use super::connections::Class;
-use super::stage::{Inserted, Stage, StagedOffset, offset_cost};
-use super::{TxnCaller, validate_producer};
+use super::queue::TransactionHandler;
+use super::stage::steps::Steps;
+use super::stage::{Begin, Inserted, Stage, StagedOffset, offset_cost};
+use super::{Transactions, TxnCaller, is_lost, validate_producer};
 use crate::config::limits;
+use crate::leader::EventContext;
+use crate::leader::groups::offsets::check_offset;
 use crate::leader::produce::check_size;
 use crate::leader::produce::sequences::{duplicate, staged};
+use crate::leader::proposals::Purpose;
 use crate::leader::request::{
     Acked, AddOffsetsToTxn, AddPartitionsToTxn, Caller, Produce, Response, Token, TxnOffsetCommit,
 };
-use crate::leader::{EventContext, Leader};
 use crate::state::Machine;
-use crate::state::command::{FeatureLevel, OffsetWrite};
+use crate::state::command::{Command, FeatureLevel, TxnBegin};
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// Produce up to this version is TV1 (KIP-890).
@@ -28,7 +32,7 @@ const PRODUCE_TV1_MAX: i16 = 11;
 /// TxnOffsetCommit up to this version is TV1 (KIP-890).
 const TXN_OFFSET_COMMIT_TV1_MAX: i16 = 4;
 
-impl Leader {
+impl TransactionHandler<'_> {
     /// Handles AddPartitionsToTxn.
     pub(super) fn add_partitions(
         &mut self,
@@ -48,7 +52,7 @@ impl Leader {
         let response = Response::Parts(parts.collect());
         self.transactions.update(id, |stage| stage.add_partitions(request.partitions.into_iter().filter(known)));
         self.bound_staged(cx, id);
-        self.acknowledge_add(cx, id, (caller, token), response);
+        self.stage_handler().acknowledge_add(cx, id, (caller, token), response);
     }
 
     /// Handles AddOffsetsToTxn.
@@ -66,7 +70,7 @@ impl Leader {
         }
         self.transactions.update(id, |stage| stage.add_group(&request.group));
         self.bound_staged(cx, id);
-        self.acknowledge_add(cx, id, (caller, token), Response::Done);
+        self.stage_handler().acknowledge_add(cx, id, (caller, token), Response::Done);
     }
 
     /// Handles TxnOffsetCommit (KIP-447).
@@ -84,11 +88,11 @@ impl Leader {
         if let Err(refusal) = validate_producer(cx.machine.transactions().get(id), txn_caller.producer) {
             return self.refuse_producer(cx, token, refusal);
         }
-        if !self.is_in_time(id, txn_caller) {
+        if !self.transactions.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }
         let added = |stage: &Stage| stage.added_groups.contains(&group);
-        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, added) {
+        if txn_caller.tv1 && self.transactions.is_phantom(id, txn_caller.producer, added) {
             return cx.reply(token, Response::Refused(Refusal::InvalidTxnState));
         }
         if let Err(refusal) = self.open_stage(cx, id, txn_caller) {
@@ -99,7 +103,12 @@ impl Leader {
             return self.answer_opened(cx, id, token, Response::Refused(refusal));
         }
         let Some(staged_bytes) = self.transactions.live(id).map(|stage| stage.offset_bytes) else {
-            return self.acknowledge(cx, id, token, Response::Parts(vec![Ok(()); request.offsets.len()]));
+            return self.stage_handler().acknowledge(
+                cx,
+                id,
+                token,
+                Response::Parts(vec![Ok(()); request.offsets.len()]),
+            );
         };
         let stamp = self.proposals.next_stamp();
         let metadata_max = self.settings.offset_metadata_max_bytes;
@@ -107,7 +116,7 @@ impl Leader {
         if staged_bytes + request_bytes > self.settings.entry_bytes_max {
             // All offsets must fit into the commit entry, and these would not.
             let parts = vec![Err(Refusal::OffsetMetadataTooLarge); request.offsets.len()];
-            return self.acknowledge(cx, id, token, Response::Parts(parts));
+            return self.stage_handler().acknowledge(cx, id, token, Response::Parts(parts));
         }
         if !self.groups.has_members(&group) {
             self.expiry.saw_worker(cx, &group);
@@ -123,7 +132,7 @@ impl Leader {
             }
         }
         self.bound_staged(cx, id);
-        self.acknowledge(cx, id, token, Response::Parts(parts));
+        self.stage_handler().acknowledge(cx, id, token, Response::Parts(parts));
     }
 
     /// Handles a transactional Produce.
@@ -138,7 +147,7 @@ impl Leader {
         let tv1 = request.version <= PRODUCE_TV1_MAX;
         let validate = |(_, batch): &(TopicPartition, RecordBatch)| validate_batch(cx.machine, id, batch);
         let validated: Vec<Result<ProducerIdAndEpoch, Refusal>> = request.batches.iter().map(validate).collect();
-        self.count_fenced(validated.iter());
+        self.stats.count_fenced(validated.iter());
         let Some(producer) = validated.iter().find_map(|part| part.ok()) else {
             if let Some(producer) = request.refused.filter(|_| !tv1) {
                 self.open_empty(cx, id, caller, producer);
@@ -147,10 +156,10 @@ impl Leader {
             return self.answer_opened(cx, id, token, Response::Produced(parts.collect()));
         };
         let txn_caller = TxnCaller::new(caller, Class::Produce, producer, tv1);
-        if !self.is_in_time(id, txn_caller) {
+        if !self.transactions.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }
-        let txn_caller = TxnCaller { appends: self.appends(cx.machine, id, &request), ..txn_caller };
+        let txn_caller = TxnCaller { appends: self.transactions.appends(cx.machine, id, &request), ..txn_caller };
         let mut parts = Vec::with_capacity(validated.len());
         for (number, ((at, batch), producer_epoch)) in request.batches.iter().zip(validated).enumerate() {
             let keys = request.keys.get(&number);
@@ -160,13 +169,15 @@ impl Leader {
             );
         }
         self.bound_staged(cx, id);
-        self.acknowledge(cx, id, token, Response::Produced(parts));
+        self.stage_handler().acknowledge(cx, id, token, Response::Produced(parts));
     }
 
     /// Opens the transaction for a TV2 Produce whose batches were all refused, so that its EndTxn finds one.
     fn open_empty(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, producer: ProducerIdAndEpoch) {
         let txn_caller = TxnCaller::new(caller, Class::Produce, producer, false);
-        if validate_producer(cx.machine.transactions().get(id), producer).is_ok() && self.is_in_time(id, txn_caller) {
+        if validate_producer(cx.machine.transactions().get(id), producer).is_ok()
+            && self.transactions.is_in_time(id, txn_caller)
+        {
             // If this fails there is no transaction, and the batches keep their own errors.
             let _opened = self.open_stage(cx, id, txn_caller);
         }
@@ -182,9 +193,10 @@ impl Leader {
         producer: ProducerIdAndEpoch,
     ) {
         let txn_caller = TxnCaller::new(caller, Class::Produce, producer, true);
-        if self.transactions.live(id).is_some_and(|stage| stage.producer == producer) && self.is_in_time(id, txn_caller)
+        if self.transactions.live(id).is_some_and(|stage| stage.producer == producer)
+            && self.transactions.is_in_time(id, txn_caller)
         {
-            self.abort_stage(cx, id, AbortCause::Denied);
+            self.stage_handler().abort_stage(cx, id, AbortCause::Denied);
         }
         cx.reply(token, Response::Done);
     }
@@ -194,7 +206,7 @@ impl Leader {
     fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
         if stage.is_some_and(|stage| stage.steps.is_some()) {
-            self.acknowledge(cx, id, token, response);
+            self.stage_handler().acknowledge(cx, id, token, response);
         } else {
             cx.reply(token, response);
         }
@@ -211,7 +223,9 @@ impl Leader {
         if let Some(written) = committed_before(cx.machine, at, batch) {
             return Ok(written);
         }
-        if txn_caller.tv1 && self.is_phantom(id, txn_caller.producer, |stage| stage.added_partitions.contains(&at)) {
+        if txn_caller.tv1
+            && self.transactions.is_phantom(id, txn_caller.producer, |stage| stage.added_partitions.contains(&at))
+        {
             return Err(Refusal::InvalidTxnState);
         }
         self.open_stage(cx, id, txn_caller)?;
@@ -223,8 +237,8 @@ impl Leader {
         {
             return Err(Refusal::Overloaded);
         }
-        if txn_caller.appends && stage.is_live() && self.has_send_order(cx.machine, id, at) {
-            return self.append_batch(cx, id, (txn_caller, part), (at, batch));
+        if txn_caller.appends && stage.is_live() && self.transactions.has_send_order(cx.machine, id, at) {
+            return self.stage_handler().append_batch(cx, id, (txn_caller, part), (at, batch));
         }
         let principal = self.settings.principal_bytes_max.map(|_| caller.principal.clone());
         let insert = |stage: &mut Stage| {
@@ -233,10 +247,10 @@ impl Leader {
         };
         let Some((inserted, aborted)) = self.transactions.update(id, insert) else { unreachable!("opened above") };
         if inserted == Inserted::Overlap {
-            self.abort_stage(cx, id, AbortCause::Overlap);
+            self.stage_handler().abort_stage(cx, id, AbortCause::Overlap);
         }
         if aborted == Some(AbortCause::TooLarge) || inserted == Inserted::Stored && self.is_too_large(cx.machine, id) {
-            self.abort_stage(cx, id, AbortCause::TooLarge);
+            self.stage_handler().abort_stage(cx, id, AbortCause::TooLarge);
             return Err(Refusal::PolicyViolation);
         }
         let least_offset = self.transactions.live(id).and_then(|stage| stage.least_offset(cx.machine, at, batch));
@@ -251,7 +265,7 @@ impl Leader {
         let Some(stage) = self.transactions.live(id) else { return false };
         let is_over = |own: usize, all: usize, max: usize| all > max && own > max / limits::LARGE_SHARE;
         let all = self.transactions.usage;
-        stage.bytes > self.staging.txn_bytes_max
+        stage.bytes > self.transactions.staging.txn_bytes_max
             || self.settings.principal_bytes_max.is_some_and(|max| self.transactions.by_principal.of(stage) > max)
             || stage.index_bytes > limits::LOGGED_INDEX_BYTES_MAX / 2
             || is_over(stage.index_bytes, all.index_bytes, limits::LOGGED_INDEX_BYTES_MAX)
@@ -265,7 +279,7 @@ impl Leader {
             self.refuse_producer(cx, token, refusal);
             return false;
         }
-        if !self.is_in_time(id, txn_caller) {
+        if !self.transactions.is_in_time(id, txn_caller) {
             cx.reply(token, Response::Close);
             return false;
         }
@@ -276,49 +290,82 @@ impl Leader {
         true
     }
 
-    pub(super) fn refuse_producer(&mut self, cx: &mut EventContext<'_>, token: Token, refusal: Refusal) {
-        self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
-        cx.reply(token, Response::Refused(refusal));
+    /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction, and one
+    /// that appends makes it a logged one.
+    fn open_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, txn_caller: TxnCaller) -> Result<(), Refusal> {
+        let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
+        let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
+            if self.expiry.expiring.contains(id) {
+                return Err(Refusal::Overloaded);
+            }
+            // Close the stage of an older epoch. Its waiting requests get a retriable error.
+            for (token, _) in
+                self.stage_handler().close_stage(id).map(|mut stage| stage.take_acks()).unwrap_or_default()
+            {
+                cx.reply(token, Response::Refused(Refusal::FateUnknown));
+            }
+            let lost = is_lost(cx, id, state, txn_caller.tv1);
+            if !lost && self.transactions.by_number.len() >= limits::STAGES_MAX {
+                return Err(Refusal::Overloaded);
+            }
+            let number = self.transactions.next_number();
+            let deadline_ms = cx.now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
+            let mut stage = Stage::new(txn_caller.producer, number, cx.now, deadline_ms);
+            if lost {
+                stage.abort(AbortCause::LeaderLost);
+                self.transactions.aborts.report(id, AbortCause::LeaderLost);
+            } else if txn_caller.appends || !self.transactions.opens_in_memory(cx, id, txn_caller.tv1) {
+                stage.steps = Some(Steps::default());
+            }
+            let promotion_ms = self.transactions.promotion_ms(&stage).filter(|_| !lost);
+            self.transactions.entry(id).stage = Some(stage);
+            self.transactions.list(id);
+            if let Some(check_ms) = promotion_ms {
+                self.transactions.check_promotion_at(id, check_ms);
+            }
+        }
+        if txn_caller.appends {
+            // The request's acknowledgement proposes the step.
+            self.transactions.begin_promotion(id);
+        }
+        let has_grant = txn_caller.tv1 && self.transactions.has_tv1_grant(cx, id);
+        let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
+        if txn_caller.tv1 && !stage.gated {
+            stage.gated = true;
+            // A logged stage needs no begin marker: its steps show that it was open.
+            if stage.is_live() && stage.steps.is_none() && !has_grant {
+                let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
+                let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
+                stage.begin = Begin::Proposed(ticket);
+            }
+        }
+        Ok(())
     }
 
-    /// Returns whether a TV1 Produce or TxnOffsetCommit arrived after its transaction ended. That is so if this term
-    /// has handled an EndTxn or InitProducerId for this epoch, and the request's partition or group was not added
-    /// since.
-    fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&Stage) -> bool) -> bool {
-        let Some(transaction) = self.transactions.by_id.get(id) else { return false };
-        // An aborted stage has forgotten what was added. It stores nothing, so any request may join it.
-        let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
-        transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
+    fn refuse_producer(&mut self, cx: &mut EventContext<'_>, token: Token, refusal: Refusal) {
+        self.stats.fenced += u64::from(refusal == Refusal::ProducerFenced);
+        cx.reply(token, Response::Refused(refusal));
     }
 
     /// Aborts or promotes a stage that has grown beyond a limit.
     fn bound_staged(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
-            self.abort_stage(cx, id, AbortCause::TooWide);
+            self.stage_handler().abort_stage(cx, id, AbortCause::TooWide);
         }
         self.promote_if_large(cx, id);
     }
 }
 
-/// Validates one offset of a commit.
-pub(in crate::leader) fn check_offset(
-    machine: &Machine,
-    metadata_bytes_max: usize,
-    group: &str,
-    write: &OffsetWrite,
-) -> Result<(), Refusal> {
-    let committed = machine.group_offsets();
-    let is_restore = || machine.topics().get(write.of.topic).is_some_and(|topic| topic.is_being_restored());
-    if machine.topics().partition(write.of).is_none() {
-        Err(Refusal::UnknownTopicOrPartition)
-    } else if machine.is_linked_group(group) && !is_restore() {
-        Err(Refusal::Loading)
-    } else if write.metadata.len() > metadata_bytes_max {
-        Err(Refusal::OffsetMetadataTooLarge)
-    } else if committed.bytes() > limits::COMMITTED_OFFSETS_BYTES_MAX && committed.get(group, write.of).is_none() {
-        Err(Refusal::Overloaded)
-    } else {
-        Ok(())
+impl Transactions {
+    /// Returns whether a TV1 Produce or TxnOffsetCommit arrived after its transaction ended. That is so if this term
+    /// has handled an EndTxn or InitProducerId for this epoch, and the request's partition or group was not added
+    /// since.
+    fn is_phantom(&self, id: &str, producer: ProducerIdAndEpoch, added: impl Fn(&Stage) -> bool) -> bool {
+        let Some(transaction) = self.by_id.get(id) else { return false };
+        // An aborted stage has forgotten what was added. It stores nothing, so any request may join it.
+        let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
+        transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
     }
 }
 

@@ -11,6 +11,7 @@ mod gaps;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::check_size;
 use crate::leader::Ticket;
 use crate::leader::request::Acked;
 use crate::state::Machine;
@@ -75,6 +76,17 @@ fn as_written(batch: &RecordBatch) -> WrittenBatch {
 }
 
 impl Admission {
+    /// Checks a batch's partition, size and sequences. `node_max` is this node's `message.max.bytes`.
+    pub fn admit(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch, node_max: u32) -> Admitted {
+        if let Err(refusal) = check_size(machine, at, batch, node_max) {
+            return Admitted::Refused(refusal);
+        }
+        if batch.is_transactional() {
+            return Admitted::Refused(Refusal::InvalidTxnState);
+        }
+        self.validate(machine, at, batch)
+    }
+
     /// Validates a batch for an existing partition.
     pub fn validate(&self, machine: &Machine, at: TopicPartition, batch: &RecordBatch) -> Admitted {
         let Some(producer) = batch.producer() else { return Admitted::Propose };

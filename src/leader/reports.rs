@@ -1,0 +1,67 @@
+//! What the sequencer reads for metrics and the server log, and what it reports about partitions.
+
+use std::sync::Arc;
+
+use super::groups::timers::ExpiredMember;
+use super::outbox::OutboxStats;
+use super::transactions::aborts::AbortCause;
+use super::transactions::logged::LoggedReason;
+use super::transactions::placement::StagingStats;
+use super::{GroupCounts, Leader, LeaderStats};
+use crate::types::TopicPartition;
+
+impl Leader {
+    /// Returns the metric values of every group that has members or a generation.
+    pub fn group_counts(&self) -> impl Iterator<Item = GroupCounts> {
+        let of = |id: &Arc<str>, members, generation| GroupCounts { id: Arc::clone(id), members, generation };
+        let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
+        let consumers = self.groups.consumers();
+        classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
+    }
+
+    /// Returns counters and gauges for metrics.
+    pub fn stats(&self) -> LeaderStats {
+        let usage = self.transactions.usage();
+        LeaderStats {
+            open: self.transactions.open() as u64,
+            staged_bytes: (usage.memory_bytes + usage.logged_bytes) as u64,
+            oldest_open_mono_ms: self.transactions.oldest_opened_ms(),
+            ..self.stats
+        }
+    }
+
+    /// Returns counters and gauges for metrics.
+    pub fn outbox_stats(&self) -> OutboxStats {
+        self.outbox.stats()
+    }
+
+    /// Returns counts for metrics.
+    pub(crate) fn staging_stats(&self) -> StagingStats {
+        self.transactions.staging_stats()
+    }
+
+    /// Returns why the last commit of this id in this term was logged, if it was.
+    pub(crate) fn logged_reason(&self, id: &str) -> Option<LoggedReason> {
+        self.transactions.logged_reason(id)
+    }
+
+    /// Takes the transactional ids and causes of the aborts since the last call.
+    pub(crate) fn take_aborts(&mut self) -> Vec<(Arc<str>, AbortCause)> {
+        self.transactions.take_aborts()
+    }
+
+    /// Takes the members that expired since the last call.
+    pub(crate) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
+        self.groups.take_expired_members()
+    }
+
+    /// Says whether a partition has too many aborted transactions. Returns whether that is a change.
+    pub(crate) fn set_crowded(&mut self, of: TopicPartition, is_crowded: bool) -> bool {
+        self.transactions.set_crowded(of, is_crowded)
+    }
+
+    /// Says that no partition has.
+    pub(crate) fn clear_crowded(&mut self) {
+        self.transactions.clear_crowded();
+    }
+}
