@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Segments;
-use super::compaction::jobs::Pending;
 use super::linked::BATCH_BYTES_MIN;
+use super::partition::pending::Pending;
 use super::partition::staged_run::StagedRun;
 use super::partition::{Partition, TailBatch, TailItem};
 use super::reader::staged::{HIDDEN_ROLL, hidden_name};

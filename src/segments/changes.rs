@@ -33,9 +33,3 @@ impl Changes {
         self.topics.load(Ordering::Acquire)
     }
 }
-
-impl super::Segments {
-    pub(crate) fn changes(&self) -> &Changes {
-        &self.shared.changes
-    }
-}

@@ -23,12 +23,12 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::compaction::jobs::Pending;
 use super::files::Files;
 use super::format::offset_index::read_exact;
 use super::format::segment::{Compacted, Roll, Segment};
 use super::partition::Archived;
 use super::partition::aborted::AbortedList;
+use super::partition::pending::Pending;
 use super::{Checkpoint, SegmentError};
 use crate::disk::{Disk, File};
 use crate::state::command::AbortedRow;

@@ -11,7 +11,9 @@
 mod apply;
 mod archive;
 mod changes;
+mod checkpoint;
 mod compaction;
+mod error;
 mod files;
 mod format;
 mod linked;
@@ -22,29 +24,28 @@ mod reader;
 mod recovery;
 mod repair;
 mod send_order;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod transfer;
 mod verify;
 mod writer;
 
-use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::disk::Disk;
-use crate::os::thread::{self, JoinHandle};
 use crate::types::settings::TopicSettings;
-use crate::types::{LogIndex, Offset, PartitionFacts, Term, TopicId, TopicPartition};
-
+use crate::types::{LogIndex, PartitionFacts, Term, TopicId, TopicPartition};
 pub(crate) use archive::{Active, LocalLimits, Sealed, Upload};
-use compaction::Compactor;
+use changes::Changes;
+pub use checkpoint::Checkpoint;
+pub use error::SegmentError;
 use files::Files;
 use format::segment::Roll;
 pub(crate) use linked::{EntryPlace, Locate};
@@ -52,15 +53,21 @@ pub(crate) use partition::Evictable;
 use partition::Partition;
 use pins::Pins;
 pub use reader::slices::{FileRange, ReadBatches, ReadPiece};
+pub use reader::span::Bounds;
 pub(crate) use reader::span::Span;
-use repair::damage::Damage;
-use repair::scrub::Scrub;
 pub(crate) use repair::{RepairRequest, Replicas};
 pub(crate) use send_order::Stable;
+pub use shared::Segments;
+use shared::compactor::Compactor;
+use shared::damage::Damage;
+pub use shared::received::{Installed, OnInstalled, Staged};
+use shared::scrub::Scrub;
+pub use shared::transfers::Offer;
+use shared::transfers::Transfers;
+use shared::{Closer, Shared};
 pub(crate) use transfer::base;
-pub use transfer::receive::{Incoming, PieceRequest, Staged, TransferProgress};
-use transfer::send::Transfers;
-pub use transfer::send::{FileRef, Offer, Piece, TransferError, Want};
+pub use transfer::receive::{Incoming, PieceRequest, TransferProgress};
+pub use transfer::send::{FileRef, Piece, TransferError, Want};
 pub use verify::{Verified, verify};
 use writer::queue::{CheckpointJob, InstallJob, Job, Queue};
 
@@ -81,132 +88,6 @@ pub struct SegmentOptions {
     pub open_files_max: usize,
     /// Free space below which records are refused. Values below [`FREE_BYTES_MIN`] are raised to it.
     pub free_bytes_min: u64,
-}
-
-/// A checkpoint: the durable state as of one log index, from which a restart begins.
-#[derive(Clone, Debug, Default)]
-pub struct Checkpoint {
-    /// The last entry that the state and the segments include.
-    pub applied: Option<(LogIndex, Term)>,
-    /// The log id of `applied` and the membership, as `log` encodes them.
-    pub raft: Bytes,
-    /// The replicated state, as encoded by `Machine::to_bytes`.
-    pub state: Bytes,
-    /// Whether it was received from another node. This node's Raft log may then end before it.
-    pub received: bool,
-    /// The modification time of the manifest file, for metrics.
-    pub written: Option<SystemTime>,
-}
-
-/// Why segments cannot be opened or read.
-#[derive(Debug, thiserror::Error)]
-pub enum SegmentError {
-    /// An I/O operation failed.
-    #[error("{path}: {source}")]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// A file contradicts the manifest or its own checksums.
-    #[error("{path} is damaged at byte {position}: {what}")]
-    Damaged {
-        /// The damaged file.
-        path: PathBuf,
-        /// The byte position of the damage.
-        position: u64,
-        /// What is wrong.
-        what: String,
-    },
-    /// The offset is below the log start offset or above the high watermark.
-    #[error("offset out of range")]
-    OffsetOutOfRange,
-    /// No such partition.
-    #[error("unknown partition")]
-    UnknownPartition,
-}
-
-fn io_error(path: &Path) -> impl Fn(std::io::Error) -> SegmentError {
-    let path = path.to_owned();
-    move |source| SegmentError::Io { path: path.clone(), source }
-}
-
-/// The readable offsets of a partition at a visible index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
-    /// First offset that can be read.
-    pub log_start_offset: Offset,
-    /// The offset after the last visible record.
-    pub high_watermark: Offset,
-}
-
-/// The partitions of an installed checkpoint. [`Segments::adopt`] makes them visible.
-#[derive(Debug)]
-pub struct Installed {
-    table: HashMap<TopicPartition, Arc<Partition>>,
-    index: LogIndex,
-}
-
-/// A callback that receives the result of [`Segments::install`].
-pub type OnInstalled = Box<dyn FnOnce(Result<Installed, SegmentError>) + Send>;
-
-/// What the handles, the readers and the writer thread share.
-struct Shared {
-    files: Files,
-    /// All partitions. Apply adds them, and the writer removes a deleted one after the next checkpoint.
-    table: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
-    pins: Pins,
-    changes: changes::Changes,
-    queue: Queue,
-    transfers: Transfers,
-    compactor: Compactor,
-    damage: Damage,
-    scrub: Scrub,
-    /// Downloads evicted segments. It is not set on a node without an object store.
-    cache: OnceLock<crate::store::Cache>,
-    /// Whether segments were evicted since the last manifest.
-    has_new_evictions: AtomicBool,
-    /// The rows of all aborted lists. Apply increments it, and each checkpoint recounts it.
-    aborted_rows: AtomicUsize,
-    tail_bytes_max: usize,
-    free_bytes_min: u64,
-}
-
-/// Ends the threads when the last handle is dropped without [`Segments::close`].
-struct Closer {
-    shared: Arc<Shared>,
-    /// Compaction, the scrub and the writer.
-    threads: Mutex<Vec<JoinHandle<()>>>,
-}
-
-impl Closer {
-    fn start(&self, name: &str, dir: &Path, run: impl FnOnce() + Send + 'static) -> Result<(), SegmentError> {
-        let thread = thread::Builder::new().name(name.to_owned()).spawn(run);
-        self.threads.lock().push(thread.map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?);
-        Ok(())
-    }
-}
-
-impl Drop for Closer {
-    fn drop(&mut self) {
-        self.shared.scrub.close();
-        self.shared.compactor.close();
-        self.shared.queue.close();
-    }
-}
-
-/// All partition logs of this node.
-#[derive(Clone)]
-pub struct Segments {
-    shared: Arc<Shared>,
-    closer: Arc<Closer>,
-}
-
-impl std::fmt::Debug for Segments {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Segments").field("dir", &self.shared.files.dir()).finish_non_exhaustive()
-    }
 }
 
 /// Holds a visible index. While the pin lives, every partition can be read exactly as of that index.
@@ -402,9 +283,45 @@ impl Segments {
         self.shared.files.disk().total_bytes(self.dir())
     }
 
+    /// Returns whether three quarters of the limit of [`is_behind`](Self::is_behind) are used.
+    pub(crate) fn is_nearly_behind(&self) -> bool {
+        self.shared.queue.is_nearly_behind()
+    }
+
+    /// Returns the free space below which records are refused.
+    pub(crate) fn min_free_bytes(&self) -> u64 {
+        self.shared.free_bytes_min
+    }
+
+    /// Returns whether there is still space for small entries without records. They may use part of the minimum free
+    /// space.
+    pub fn has_reserve(&self) -> bool {
+        self.shared.queue.has_reserve()
+    }
+
+    /// Returns whether the entry that ends a transaction with a hidden partition may be written. It may use the space
+    /// that was set aside for the copy.
+    pub(crate) fn has_room_to_end_stage(&self) -> bool {
+        self.shared.queue.has_room_to_end_stage()
+    }
+
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.shared.changes
+    }
+
+    /// Lets the segments refer to large batches in the Raft log, instead of writing them again.
+    pub(crate) fn refer_to_log(&self, locate: Locate) {
+        let _ = self.shared.files.linked.locate.set(locate);
+    }
+
+    /// Sets `katomic.segment.write.once`.
+    pub(crate) fn set_write_once(&self, on: bool) {
+        self.shared.files.linked.is_off.store(!on, Ordering::Relaxed);
+    }
+
     /// Changes how far the writer may lag before writes wait.
     pub(crate) fn limit_unwritten(&self, bytes: usize) {
-        self.shared.queue.unwritten_max.store(bytes, std::sync::atomic::Ordering::Relaxed);
+        self.shared.queue.unwritten_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Returns the sizes and times of the partitions' segments, for retention. Unknown partitions are omitted.

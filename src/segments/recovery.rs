@@ -11,13 +11,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::error::io_error;
 use super::files::Files;
 use super::format::segment::{IndexBytes, Kind, Roll, Segment, file_name, folder, set_aside};
 use super::format::walk::{Rules, Walk};
 use super::manifest::{self, Manifest};
 use super::partition::Partition;
-use super::transfer::send::Offer;
-use super::{Checkpoint, SegmentError, Segments, io_error};
+use super::shared::transfers::Offer;
+use super::{Checkpoint, SegmentError, Segments};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
 use crate::types::{LogIndex, TopicId, TopicPartition};

@@ -1,4 +1,4 @@
-//! Tests of the imports between files: the layers inside `log` and `api`, and no cycle across folders.
+//! Tests of the imports between files: the layers inside `log`, `segments` and `api`, and no cycle across folders.
 //!
 //! An import counts for the file that defines the item, also if it goes through a re-export. Tests, and the hidden
 //! aliases for released paths, are left out.
@@ -181,6 +181,11 @@ fn check_layers(module: &str) {
 #[test]
 fn no_layer_of_log_imports_a_higher_one() {
     check_layers("log");
+}
+
+#[test]
+fn no_layer_of_segments_imports_a_higher_one() {
+    check_layers("segments");
 }
 
 #[test]

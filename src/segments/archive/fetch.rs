@@ -4,9 +4,9 @@ use std::io;
 
 use super::Sealed;
 use crate::os::mpsc;
-use crate::segments::compaction::Draft;
 use crate::segments::format::segment::Kind;
 use crate::segments::repair::RemoteLog;
+use crate::segments::shared::compactor::Draft;
 use crate::segments::writer::queue::{ArchiveJob, Fetched, Job};
 use crate::segments::{Replicas, Segments};
 

@@ -11,96 +11,18 @@
 //! - At a damaged segment the compaction stays pending until the segment is repaired (`repair.rs`). On a full disk it
 //!   waits. Any other write error stops the node.
 
-pub(super) mod jobs;
 mod pass;
 mod rewrite;
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use jobs::{Pending, Step};
 use metrics::{Unit, describe_counter};
-use parking_lot::Mutex;
 
-use super::Shared;
-use super::format::segment::Segment;
-use super::partition::Partition;
+use super::Segments;
+use super::shared::Shared;
+use super::shared::compactor::Step;
 use super::writer::queue::Job;
-use crate::os::{Condvar, Instant};
-pub(super) use jobs::{Hold, Replaced};
+use crate::os::Instant;
 use pass::{Ended, Passes};
-pub(super) use rewrite::{Draft, Rewriting};
-
-/// A compaction for the thread to run.
-pub(super) struct Work {
-    /// Its sequence number. Work with a higher number cancels it.
-    pub number: u64,
-    pub partition: Arc<Partition>,
-    pub pending: Pending,
-    /// Its segments, oldest first.
-    pub segments: Vec<Segment>,
-}
-
-#[derive(Default)]
-struct Slot {
-    work: Option<Work>,
-    /// The number of the newest work. Work with a lower number must stop.
-    newest: u64,
-    closed: bool,
-}
-
-/// Passes work from the segment writer to the compaction thread, one compaction at a time.
-#[derive(Default)]
-pub(super) struct Compactor {
-    slot: Mutex<Slot>,
-    wake: Condvar,
-    /// The number of live [`Hold`]s. The segment writer keeps this locked while it replaces a segment.
-    pub held: Mutex<usize>,
-}
-
-impl Compactor {
-    /// Starts a compaction and returns its number. Cancels the previous one if it is still running.
-    pub(super) fn begin(&self, partition: Arc<Partition>, pending: Pending, segments: Vec<Segment>) -> u64 {
-        let mut slot = self.slot.lock();
-        slot.newest += 1;
-        let number = slot.newest;
-        slot.work = Some(Work { number, partition, pending, segments });
-        self.wake.notify_all();
-        number
-    }
-
-    /// Cancels the running compaction, which then reports no result.
-    pub(super) fn cancel(&self) {
-        let mut slot = self.slot.lock();
-        slot.newest += 1;
-        slot.work = None;
-        self.wake.notify_all();
-    }
-
-    /// Ends the thread.
-    pub(super) fn close(&self) {
-        self.slot.lock().closed = true;
-        self.wake.notify_all();
-    }
-
-    fn take(&self) -> Option<Work> {
-        let mut slot = self.slot.lock();
-        while slot.work.is_none() && !slot.closed {
-            self.wake.wait(&mut slot);
-        }
-        if slot.closed { None } else { slot.work.take() }
-    }
-
-    /// Waits up to `duration`. Returns true if the work with this number was cancelled or the thread must exit.
-    fn pause(&self, number: u64, duration: Duration) -> bool {
-        let until = Instant::now() + duration;
-        let mut slot = self.slot.lock();
-        while !slot.closed && slot.newest == number && Instant::now() < until {
-            self.wake.wait_until(&mut slot, until);
-        }
-        slot.closed || slot.newest != number
-    }
-}
+pub(super) use rewrite::Rewriting;
 
 /// Runs compactions until the compactor is closed.
 pub(super) fn run(shared: &Shared) {
@@ -143,4 +65,12 @@ pub(crate) fn describe_metrics() {
     describe_counter!("katomic_compactions_total", "Compactions of partitions that ended, by result");
     describe_counter!("katomic_compaction_read_bytes_total", Unit::Bytes, "Segment bytes processed by compaction");
     describe_counter!("katomic_compaction_removed_bytes_total", Unit::Bytes, "Segment bytes removed by compaction");
+}
+
+impl Segments {
+    /// Returns whether a compaction of the topic has not finished.
+    pub(crate) fn is_compacting(&self, topic: crate::types::TopicId) -> bool {
+        let table = self.shared.table.read();
+        table.values().any(|partition| partition.id.topic == topic && !partition.files.lock().pending.is_empty())
+    }
 }

@@ -1,47 +1,18 @@
 //! Writes the new version of a compacted segment. Its log and both indexes are built as if its batches were appended.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use crate::config::limits::{FREE_BYTES_MIN, WRITE_BACK_BYTES};
 use crate::disk::{Disk, File};
 use crate::segments::format::segment::{IndexBytes, Kind, Measure, Segment};
+use crate::segments::shared::compactor::Draft;
 use crate::types::RecordBatch;
 use crate::types::checksum::crc32c_append;
 
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
-
-/// The temporary files of a segment that is being rewritten. No manifest lists them, so a restart removes them.
-///
-/// They are in the partition's folder, so that one directory sync makes their final rename durable.
-#[derive(Clone, Debug)]
-pub(in crate::segments) struct Draft {
-    folder: PathBuf,
-    /// The index of the compaction's entry.
-    index: u64,
-    /// The draft's number within the compaction.
-    number: u32,
-}
-
-impl Draft {
-    pub(in crate::segments) fn new(folder: PathBuf, index: u64, number: u32) -> Self {
-        Self { folder, index, number }
-    }
-
-    /// Returns the path of one of its files.
-    pub(in crate::segments) fn path(&self, kind: Kind) -> PathBuf {
-        self.folder.join(format!("{}.{}.{}.cleaned", self.index, self.number, kind.extension()))
-    }
-
-    /// Removes its files. The next restart removes any that remain.
-    pub(in crate::segments) fn discard(&self, disk: &dyn Disk) {
-        for kind in Kind::ALL {
-            let _ = disk.remove_file(&self.path(kind));
-        }
-    }
-}
 
 /// A segment that is being written.
 pub(in crate::segments) struct Rewriting {

@@ -81,9 +81,9 @@ pub(super) struct Linked {
     dir: PathBuf,
     /// Never held during I/O.
     table: Mutex<Table>,
-    locate: OnceLock<Locate>,
+    pub locate: OnceLock<Locate>,
     /// `katomic.segment.write.once=false`: no reference is added, and all holes are filled.
-    is_off: AtomicBool,
+    pub is_off: AtomicBool,
     has_warned: AtomicBool,
 }
 
@@ -200,17 +200,5 @@ impl Linked {
         if let Some(users) = self.table.lock().sources.get(&holes.number) {
             users.source.is_unreadable.store(true, Ordering::Relaxed);
         }
-    }
-}
-
-impl super::Segments {
-    /// Lets the segments refer to large batches in the Raft log, instead of writing them again.
-    pub(crate) fn refer_to_log(&self, locate: Locate) {
-        let _ = self.shared.files.linked.locate.set(locate);
-    }
-
-    /// Sets `katomic.segment.write.once`.
-    pub(crate) fn set_write_once(&self, on: bool) {
-        self.shared.files.linked.is_off.store(!on, Ordering::Relaxed);
     }
 }

@@ -11,6 +11,7 @@
 
 pub(super) mod aborted;
 mod archived;
+pub(super) mod pending;
 pub(super) mod scans;
 pub(super) mod staged_run;
 
@@ -22,7 +23,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 
-use super::compaction::jobs::Pending;
 use super::format::segment::{Measure, Segment};
 use super::{Bounds, ReadBatches, Span};
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
@@ -31,6 +31,7 @@ use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition
 use aborted::TailTransactions;
 pub(super) use archived::Archived;
 pub(crate) use archived::Evictable;
+use pending::Pending;
 use staged_run::{StagedRun, is_hidden};
 
 /// A consumer that keeps up reads one of the last few batches, so this many are scanned before a binary search. They

@@ -1,4 +1,4 @@
-//! The offsets and bytes that one read may return.
+//! The offsets and bytes that one read may return, and the offsets that a partition has.
 
 use crate::types::Offset;
 
@@ -19,4 +19,13 @@ impl Span {
     pub(crate) fn new(from: Offset, bytes_max: usize, at_least_one: bool) -> Self {
         Self { from: from.0, until: i64::MAX, bytes_max, at_least_one }
     }
+}
+
+/// The readable offsets of a partition at a visible index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// First offset that can be read.
+    pub log_start_offset: Offset,
+    /// The offset after the last visible record.
+    pub high_watermark: Offset,
 }

@@ -21,11 +21,13 @@ use super::format::offset_index::read_exact;
 use super::format::segment::{IndexBytes, Kind, Segment};
 use super::format::walk::{Fault, Header, Place, Rules, Walk};
 use super::partition::Partition;
-use super::{SegmentError, Segments, Shared};
+use super::shared::Shared;
+use super::shared::damage::{Finding, Key};
+use super::{SegmentError, Segments};
 use crate::disk::File;
 use crate::types::TopicPartition;
 use crate::types::record_batch::PATCHED_BYTES;
-use damage::{Finding, Key, index_matches};
+use damage::index_matches;
 pub(super) use remote::RemoteLog;
 pub(crate) use remote::{RepairRequest, Replicas};
 

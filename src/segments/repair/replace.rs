@@ -10,10 +10,11 @@ use std::time::Duration;
 use super::Repair;
 use super::remote::{Listing, RemoteLog};
 use crate::os::{Instant, mpsc, thread};
-use crate::segments::Shared;
-use crate::segments::compaction::{Draft, Replaced, Rewriting};
+use crate::segments::compaction::Rewriting;
 use crate::segments::format::segment::Segment;
 use crate::segments::format::walk::{Source, Walk};
+use crate::segments::shared::Shared;
+use crate::segments::shared::compactor::{Draft, Replaced};
 use crate::segments::writer::queue::{Job, ReplaceJob};
 
 /// How long to wait for this node to apply what the other replica has applied.

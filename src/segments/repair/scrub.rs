@@ -2,17 +2,18 @@
 //! intact copies.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use metrics::{Unit, describe_counter, describe_gauge};
-use parking_lot::Mutex;
 
-use super::damage::{Key, is_damage};
-use crate::os::{Condvar, Instant};
+use super::damage::is_damage;
+use crate::os::Instant;
+use crate::segments::Segments;
 use crate::segments::format::segment::Kind;
 use crate::segments::format::walk::{Fault, Walk};
-use crate::segments::{Segments, Shared};
+use crate::segments::shared::Shared;
+use crate::segments::shared::damage::Key;
 
 /// The pause between two passes, so that a node with little data does not read it continuously.
 const PASS_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 50 } else { 60_000 });
@@ -21,67 +22,10 @@ const OPEN_COST_BYTES: u64 = if cfg!(test) { 0 } else { 64 << 10 };
 /// The throttle accumulates shorter waits until they reach this.
 const WAIT_MIN: Duration = Duration::from_millis(20);
 
-#[derive(Debug, Default)]
-struct Control {
-    /// Bytes per second. 0 turns the scrub off.
-    rate: u64,
-    closed: bool,
-}
-
-/// The scrub's rate and progress.
-#[derive(Debug, Default)]
-pub(in crate::segments) struct Scrub {
-    control: Mutex<Control>,
-    wake: Condvar,
-    pub read_bytes: AtomicU64,
-    pub passes: AtomicU64,
-    pass_bytes: AtomicU64,
-    pass_done_bytes: AtomicU64,
-}
-
-impl Scrub {
-    /// Ends the scrub, and any repair that is running.
-    pub(in crate::segments) fn close(&self) {
-        self.control.lock().closed = true;
-        self.wake.notify_all();
-    }
-
-    pub(super) fn is_closed(&self) -> bool {
-        self.control.lock().closed
-    }
-
-    /// Waits for `duration(rate)`, and then while the scrub is off. A new rate ends the wait. Returns false once
-    /// closed.
-    fn wait(&self, duration: impl FnOnce(u64) -> Duration) -> bool {
-        let mut control = self.control.lock();
-        if control.rate > 0 && !control.closed {
-            let duration = duration(control.rate);
-            if !duration.is_zero() {
-                self.wake.wait_for(&mut control, duration);
-            }
-        }
-        while control.rate == 0 && !control.closed {
-            self.wake.wait(&mut control);
-        }
-        !control.closed
-    }
-
-    pub(super) fn publish_metrics(&self) {
-        let load = |number: &AtomicU64| number.load(Ordering::Relaxed);
-        metrics::counter!("katomic_scrub_read_bytes_total").absolute(load(&self.read_bytes));
-        metrics::counter!("katomic_scrub_passes_total").absolute(load(&self.passes));
-        metrics::gauge!("katomic_scrub_pass_bytes").set(load(&self.pass_bytes) as f64);
-        metrics::gauge!("katomic_scrub_pass_done_bytes").set(load(&self.pass_done_bytes) as f64);
-    }
-}
-
 impl Segments {
     /// Sets how many bytes per second the scrub reads. 0, the initial value, turns it off.
     pub(crate) fn set_scrub_rate(&self, bytes_per_second: u64) {
-        let scrub = &self.shared.scrub;
-        if std::mem::replace(&mut scrub.control.lock().rate, bytes_per_second) != bytes_per_second {
-            scrub.wake.notify_all();
-        }
+        self.shared.scrub.set_rate(bytes_per_second);
     }
 }
 

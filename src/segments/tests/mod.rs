@@ -25,8 +25,8 @@ use super::*;
 use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::disk::faulty::FaultyDisk;
 use crate::state::command::{Appended, Effects};
-use crate::types::RecordBatch;
 use crate::types::record_batch::sample;
+use crate::types::{Offset, RecordBatch};
 
 const DIR: &str = "/segments";
 /// Small, so that every test crosses tails, segments and open files.

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
 
-use super::send::{FileRef, Name, Offer, TransferError, Want};
+use super::send::{FileRef, Name, TransferError, Want};
 use crate::config::limits::TRANSFER_PIECE_BYTES_MAX;
 use crate::disk::Disk;
 use crate::os::Instant;
 use crate::segments::format::segment::{Kind, Segment, file_name, folder};
 use crate::segments::manifest::{self, Manifest};
+use crate::segments::shared::transfers::Offer;
 use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::state::archive::BundleId;
 use crate::types::{Offset, TopicId, TopicPartition};

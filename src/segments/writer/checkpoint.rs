@@ -7,7 +7,7 @@ use super::queue::CheckpointJob;
 use super::sync::Indexes;
 use super::{Stop, Writer, error_of};
 use crate::segments::manifest::{self, is_no_space};
-use crate::segments::transfer::send::Offer;
+use crate::segments::shared::transfers::Offer;
 use crate::segments::{Checkpoint, SegmentError};
 use crate::types::{LogIndex, Offset};
 

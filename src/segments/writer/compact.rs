@@ -9,10 +9,10 @@ use std::sync::Arc;
 use super::queue::ReplaceJob;
 use super::{Stop, Writer};
 use crate::config::limits::COMPACTIONS_WAITING_MAX;
-use crate::segments::compaction::jobs::{Pending, Step};
-use crate::segments::compaction::{Draft, Replaced};
 use crate::segments::format::segment::{Kind, Segment};
+use crate::segments::partition::pending::Pending;
 use crate::segments::partition::{Partition, SegmentList};
+use crate::segments::shared::compactor::{Draft, Replaced, Step};
 use crate::types::{TopicId, TopicPartition};
 
 /// The waiting and running compactions.

@@ -23,11 +23,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Shared;
 use super::files::Files;
 use super::format::segment::{IndexBytes, Kind, Roll, Segment, SegmentName, folder};
 use super::manifest::is_no_space;
 use super::partition::{Partition, TailBatch};
+use super::shared::Shared;
 use crate::os::Instant;
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, TopicId, TopicPartition};

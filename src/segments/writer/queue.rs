@@ -7,9 +7,8 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -18,12 +17,12 @@ use parking_lot::Mutex;
 
 use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
 use crate::os::{Condvar, Instant, mpsc};
-use crate::segments::compaction::jobs::{Pending, Step};
-use crate::segments::compaction::{Draft, Replaced};
 use crate::segments::format::segment::{Roll, Segment};
+use crate::segments::partition::pending::Pending;
 use crate::segments::partition::staged_run::StagedRun;
 use crate::segments::partition::{Evictable, Partition, TailBatch};
-use crate::segments::transfer::receive::Staged;
+use crate::segments::shared::compactor::{Draft, Replaced, Step};
+use crate::segments::shared::received::Staged;
 use crate::segments::{OnInstalled, SegmentError};
 use crate::types::{LogIndex, Term, TopicId};
 
@@ -333,7 +332,7 @@ impl Queue {
     }
 
     /// Returns whether there is still space for small entries without records.
-    pub(super) fn has_reserve(&self) -> bool {
+    pub(in crate::segments) fn has_reserve(&self) -> bool {
         !self.no_space.load(Ordering::Relaxed) && self.headroom() + self.reserve.load(Ordering::Relaxed) >= 0
     }
 
@@ -411,33 +410,15 @@ impl Queue {
             }
         }
     }
-}
 
-impl crate::segments::Segments {
-    /// Returns whether three quarters of the limit of [`is_behind`](Self::is_behind) are used.
-    pub(crate) fn is_nearly_behind(&self) -> bool {
-        let queue = &self.shared.queue;
-        let held = queue.unwritten_bytes() + queue.pinned.load(Ordering::Relaxed);
-        held >= queue.unwritten_max.load(Ordering::Relaxed) / 4 * 3
+    pub(in crate::segments) fn is_nearly_behind(&self) -> bool {
+        let held = self.unwritten_bytes() + self.pinned.load(Ordering::Relaxed);
+        held >= self.unwritten_max.load(Ordering::Relaxed) / 4 * 3
     }
 
-    /// Returns the free space below which records are refused.
-    pub(crate) fn min_free_bytes(&self) -> u64 {
-        self.shared.free_bytes_min
-    }
-
-    /// Returns whether there is still space for small entries without records. They may use part of the minimum free
-    /// space.
-    pub fn has_reserve(&self) -> bool {
-        self.shared.queue.has_reserve()
-    }
-
-    /// Returns whether the entry that ends a transaction with a hidden partition may be written. It may use the space
-    /// that was set aside for the copy.
-    pub(crate) fn has_room_to_end_stage(&self) -> bool {
-        let queue = &self.shared.queue;
-        let kept = queue.reserve.load(Ordering::Relaxed) + queue.for_copies.load(Ordering::Relaxed);
-        !queue.no_space.load(Ordering::Relaxed) && queue.headroom().saturating_add(kept) >= 0
+    pub(in crate::segments) fn has_room_to_end_stage(&self) -> bool {
+        let kept = self.reserve.load(Ordering::Relaxed) + self.for_copies.load(Ordering::Relaxed);
+        !self.no_space.load(Ordering::Relaxed) && self.headroom().saturating_add(kept) >= 0
     }
 }
 

@@ -11,9 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::os::Instant;
+use crate::segments::Segments;
 use crate::segments::format::segment::{Kind, SegmentName};
 use crate::segments::partition::Partition;
-use crate::segments::{Segments, Shared};
+use crate::segments::shared::Shared;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
 /// Obsolete files, which no later manifest will list.

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::{Plan, io_error};
+use super::Plan;
 use crate::disk::Disk;
 use crate::segments::SegmentError;
+use crate::segments::error::io_error;
 
 /// Removes everything in `incoming/` except the marker and the planned files.
 pub(super) fn clean(disk: &dyn Disk, dir: &Path, plans: &[Plan], marker: &Path) -> Result<(), SegmentError> {

@@ -18,19 +18,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::send::{FileRef, Name, Offer, Piece, Want};
+use super::send::{FileRef, Name, Piece, Want};
 use crate::config::limits::{
     FREE_BYTES_MIN, MANIFEST_BYTES_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFER_UNSYNCED_BYTES_MAX,
 };
 use crate::disk::{Disk, File};
-use crate::segments::compaction::Hold;
+use crate::segments::error::io_error;
 use crate::segments::format::offset_index::read_exact;
-use crate::segments::format::segment::{Derived, Kind, Segment, SegmentName, file_name};
+use crate::segments::format::segment::{Derived, Kind, Segment, file_name};
 use crate::segments::format::walk::Rules;
 use crate::segments::manifest::{self, Manifest};
 use crate::segments::partition::Partition;
 use crate::segments::repair::{Mending, Replicas};
-use crate::segments::{Checkpoint, SegmentError, Segments, io_error};
+use crate::segments::shared::compactor::Hold;
+use crate::segments::shared::received::{Staged, StagedFile};
+use crate::segments::shared::transfers::Offer;
+use crate::segments::{Checkpoint, SegmentError, Segments};
 use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
 use clean::clean;
@@ -99,31 +102,6 @@ struct Plan {
     /// Whether the complete file has already failed its check once.
     repeated: bool,
     file: Option<Arc<dyn File>>,
-}
-
-/// A file in `incoming/`, complete and synced.
-#[derive(Debug)]
-pub(in crate::segments) struct StagedFile {
-    pub of: TopicPartition,
-    pub name: SegmentName,
-    pub kind: Kind,
-    pub path: PathBuf,
-}
-
-/// A received checkpoint whose files are complete and synced.
-#[derive(Debug)]
-pub struct Staged {
-    pub(in crate::segments) manifest: Manifest,
-    pub(in crate::segments) files: Vec<StagedFile>,
-    checkpoint: Checkpoint,
-    _hold: Hold,
-}
-
-impl Staged {
-    /// Returns the checkpoint.
-    pub fn checkpoint(&self) -> &Checkpoint {
-        &self.checkpoint
-    }
 }
 
 /// A checkpoint that is being received.

@@ -1,0 +1,18 @@
+//! A partition's unfinished compactions, as the manifest lists them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::types::LogIndex;
+
+/// A compaction that an entry requested and that this node has not finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::segments) struct Pending {
+    /// The entry's index.
+    pub index: LogIndex,
+    /// Segments that end at or before this offset are compacted.
+    pub upto: i64,
+    /// The entry's time.
+    pub now_ms: i64,
+    /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
+    pub delete_retention_ms: i64,
+}
