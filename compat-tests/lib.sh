@@ -15,12 +15,14 @@ need_java() {
   need mvn "apt-get install maven"
 }
 
-# python_venv [FOLDER]: a Python with the packages of FOLDER/requirements.txt, by default python/; prints its path.
-python_venv() {
+# A Python with the packages of python/requirements.txt; prints its path.
+python_venv() { venv_of "$COMPAT/python"; }
+
+# venv_of FOLDER: the same for FOLDER/requirements.txt.
+venv_of() {
   need python3 "apt-get install python3 python3-venv"
-  local folder=${1:-$COMPAT/python}
-  local venv=$COMPAT_CACHE/${folder##*/}-venv wanted=$folder/requirements.txt
-  [ "${folder##*/}" != python ] || venv=$COMPAT_CACHE/venv
+  local venv=$COMPAT_CACHE/${1##*/}-venv wanted=$1/requirements.txt
+  [ "${1##*/}" != python ] || venv=$COMPAT_CACHE/venv
   mkdir -p "$COMPAT_CACHE"
   {
     flock 9
@@ -103,26 +105,24 @@ report() {
 }
 
 # free_port [COUNT]: the first of COUNT ports of the loopback address that are free, as are those 1000 above (Kafka's
-# controllers). They lie below the range from which the kernel takes the ports of outgoing connections. What one run has
-# been given is noted in STATE_DIR: it may not be bound yet.
+# controllers). They lie below the range from which the kernel takes the ports of outgoing connections. All runs take turns
+# on one counter, because a port that was given out may not be bound yet.
 free_port() {
-  python3 - "${1:-1}" "${STATE_DIR:+$STATE_DIR/ports-taken}" <<'END'
-import contextlib, os, random, socket, sys
-count, noted = int(sys.argv[1]), sys.argv[2] or os.devnull
-taken = {int(line) for line in open(noted)} if os.path.exists(noted) else set()
+  mkdir -p "$COMPAT_CACHE"
+  flock "$COMPAT_CACHE/next-port" python3 - "${1:-1}" "$COMPAT_CACHE/next-port" <<'END'
+import contextlib, pathlib, socket, sys
+count, counter = int(sys.argv[1]), pathlib.Path(sys.argv[2])
 for _ in range(1000):
-    port = random.randrange(20000, 31000)
+    block, offset = divmod(int(counter.read_text() or 0) % 5400, 900)
+    counter.write_text(str(900 * block + min(900, offset + count)))
+    port = 20000 + 2000 * block + offset
     wanted = {*range(port, port + count), *range(port + 1000, port + 1000 + count)}
-    if wanted & taken:
-        continue
     with contextlib.ExitStack() as held:
         try:
             for at in wanted:
                 held.enter_context(socket.socket()).bind(("127.0.0.1", at))
         except OSError:
             continue
-    with open(noted, "a") as out:
-        out.writelines(f"{at}\n" for at in wanted)
     print(port)
     break
 else:

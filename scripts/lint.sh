@@ -21,7 +21,7 @@ if [ "$*" = --floor ]; then
 fi
 need git "apt-get install git"
 need shellcheck "apt-get install shellcheck"
-VENV=$(python_venv "$CONFIG")
+VENV=$(venv_of "$CONFIG")
 VENV=${VENV%/bin/python}
 
 python=() shell=()

@@ -11,7 +11,7 @@ set -euo pipefail
 here=$ROOT/docker/setups
 
 need openssl "apt-get install openssl"
-python=$(python_venv "$here")
+python=$(venv_of "$here")
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-setups.XXXXXX")
 tag=

@@ -24,7 +24,7 @@ LINES = [
     stage("low-memory", "scripts/low_memory.sh --seconds {seconds}", marks=[FULL, RELEASE, AS_ROOT], seconds=(60, 5)),
     stage("low-memory-schemas", "scripts/low_memory.sh --schemas", marks=[*MEASURED, AS_ROOT]),
     stage("grafana", "grafana/test.sh", marks=[FULL, mark.needs("prometheus", "node")]),
-    stage("operators-day", "scripts/operators_day.sh", marks=[FULL, mark.alone, mark.needs("prometheus")]),
+    stage("operators-day", "scripts/operators_day.sh", marks=[FULL, mark.needs("prometheus")]),
     stage("status-page", "scripts/status_page.sh", marks=[FULL, mark.needs("chromium")]),
     stage("containers", "docker/test.sh", marks=[FULL, RELEASE, AS_ROOT, mark.needs("docker", "kcat")]),
     stage("partitions", PARTITIONS, marks=MEASURED, **MANY),

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use socket2::{Domain, Socket, Type};
 
-/// Returns a free address, each only once. It is below the ports that the system assigns by itself.
+/// Returns a free address, each in its turn. It is below the ports of the scripts, and those that the system assigns.
 pub fn port() -> String {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
         let number = std::process::id().wrapping_mul(101).wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed));
-        let addr = format!("127.0.0.1:{}", 10_000 + number % 20_000);
+        let addr = format!("127.0.0.1:{}", 10_000 + number % 9_000);
         if probe(&addr).is_some() {
             return addr;
         }

@@ -56,7 +56,7 @@ class Process:
     def __init__(self, command: Sequence[object], log: Path, **more: Any) -> None:
         self.log = log
         with log.open("a") as out:
-            more = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": out, "bufsize": 0} | more
+            more = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": out, "bufsize": 0, **more}
             self.child = subprocess.Popen([*map(str, command)], start_new_session=True, **more)
 
     def output(self) -> str:

@@ -38,7 +38,7 @@ def cached(name: str, inputs: str, build: Callable[[Path], object]) -> Path:
 
 def python(folder: Path = COMPAT / "python") -> Path:
     """Returns a Python with the packages of a folder's requirements.txt; by default those of the client suites."""
-    return Path(from_lib('python_venv "$1"', folder))
+    return Path(from_lib('venv_of "$1"', folder))
 
 
 def kcat() -> list[str]:
