@@ -20,6 +20,7 @@ use crate::config::limits::TOPIC_METRICS_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 static HANDLERS: LazyLock<Vec<Histogram>> = LazyLock::new(|| {
     CATALOG
@@ -137,7 +138,7 @@ pub fn topics_page(machine: &Machine) -> String {
 fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
     let topics: Vec<_> = {
         let mut topics: BTreeMap<TopicId, Arc<TopicMetrics>> =
-            TOPICS.read().iter().map(|(id, topic)| (*id, Arc::clone(topic))).collect();
+            TOPICS.read().iter().map(|(id, topic)| (*id, Arc::clone(topic))).collect_tree();
         let gone: Vec<TopicId> = topics.keys().filter(|id| !exists(**id)).copied().collect();
         if !gone.is_empty() {
             // Keep this write lock short: Fetch and Produce take the same lock while they hold the state's lock.

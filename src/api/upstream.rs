@@ -25,6 +25,7 @@ use crate::config::limits::{
 use crate::leader::request::Caller;
 use crate::log::{Log, Member};
 use crate::tls::{ReadHalf, WriteHalf};
+use crate::types::trees::CollectTree;
 
 /// The request header tag that marks a connection as relayed. No KIP uses a header tag above 1.
 pub const RELAYED_TAG: i32 = 0x4b41;
@@ -244,7 +245,7 @@ pub(super) fn frame(
         .with_request_api_version(version)
         .with_correlation_id(correlation_id)
         .with_client_id(Some(StrBytes::from_string(caller.client_id.to_string())))
-        .with_unknown_tagged_fields(tags.iter().cloned().collect::<BTreeMap<_, _>>());
+        .with_unknown_tagged_fields(tags.iter().cloned().collect_tree::<BTreeMap<_, _>>());
     header.encode(&mut out, key.request_header_version(version)).expect("headers have these fields");
     body(&mut out);
     out.freeze()

@@ -20,6 +20,7 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes, enco
 use crate::config::address::Address;
 use crate::config::security::client::Credentials;
 use crate::types::settings::BATCH_BYTES_MAX;
+use crate::types::trees::CollectTree;
 use secure::REFUSED;
 
 /// The default Kafka port.
@@ -148,7 +149,8 @@ impl Client {
         let mut client = Self { options, stream, renew_at: None, address, served, next: 0, answered: 0 };
         let response = client.request(&request, version)?;
         check(response.error_code, None)?;
-        client.served = response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
+        client.served =
+            response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect_tree();
         client.renew_login()?;
         Ok(client)
     }

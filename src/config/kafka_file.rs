@@ -4,17 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::Address;
 use super::{Choices, ConfigError, SettingValue};
+use crate::types::trees::CollectTree;
 
 /// Returns the values of a file. As in Java, a later value replaces an earlier one.
 pub(super) fn parse(text: &str) -> BTreeMap<String, SettingValue> {
-    pairs(text).into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect()
+    pairs(text).into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect_tree()
 }
 
 /// Returns the names to which a file gives different values.
 pub(crate) fn repeated(text: &str) -> BTreeSet<String> {
     let last = parse(text);
     let is_replaced = |(name, value): &(String, String)| last[name] != SettingValue::Text(value.clone());
-    pairs(text).into_iter().filter(is_replaced).map(|(name, _)| name).collect()
+    pairs(text).into_iter().filter(is_replaced).map(|(name, _)| name).collect_tree()
 }
 
 /// Splits a file in the syntax of Java's `Properties` into names and values.
@@ -162,7 +163,7 @@ impl Choices {
         own.seeds = own.seeds.or((!seeds.is_empty()).then(|| seeds.join(",")));
         let [listeners, advertised, controllers] = ["listeners", "advertised.listeners", "controller.listener.names"]
             .map(|it| take(&[it]).unwrap_or_default());
-        own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
+        own.set = set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect_tree();
         (own, Network { listeners, advertised, controllers, voters })
     }
 

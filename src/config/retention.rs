@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::Mode;
 use super::settings::Settings;
 use crate::types::settings::broker_setting;
+use crate::types::trees::CollectTree;
 
 const RETENTION_MS: &str = "log.retention.ms";
 
@@ -42,7 +43,7 @@ pub(crate) fn keeps_less(old: &str, new: &str) -> bool {
 impl Settings {
     /// Returns those of [`NAMES`] that were given, even with the default as their value.
     pub(crate) fn given_retention(&self) -> BTreeMap<&'static str, String> {
-        self.others.given_retention.iter().map(|name| (*name, self.retention_value(name))).collect()
+        self.others.given_retention.iter().map(|name| (*name, self.retention_value(name))).collect_tree()
     }
 
     fn retention_value(&self, name: &str) -> String {

@@ -55,7 +55,6 @@ use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
 pub(crate) use transactions::logged::LoggedReason;
-pub(crate) use transactions::placement::StagingStats;
 
 // The names of earlier releases.
 #[doc(hidden)]

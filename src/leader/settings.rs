@@ -14,6 +14,7 @@ use crate::state::configs::{Configs, LEADER_DEFAULT};
 use crate::state::security::rules::Rules;
 use crate::types::Now;
 use crate::types::acl::Policy;
+use crate::types::trees::CollectTree;
 
 /// The broker settings that the leader uses.
 #[derive(Clone, Debug, PartialEq)]
@@ -249,7 +250,7 @@ impl From<&Settings> for LeaderSettings {
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
             principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
             policy: settings.security.policy(),
-            topic_defaults: settings.defaults_for_topics().into_iter().chain(settings.given_retention()).collect(),
+            topic_defaults: settings.defaults_for_topics().into_iter().chain(settings.given_retention()).collect_tree(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
                 prefix: settings.outbox_fused_prefix.as_str().into(),

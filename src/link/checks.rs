@@ -19,6 +19,7 @@ use crate::registry::STACK_BYTES;
 use crate::state::Machine;
 use crate::state::link::{LinkAction, LinkUpdate, Review, SCHEMAS};
 use crate::types::TopicPartition;
+use crate::types::trees::CollectTree;
 
 const THREADS_MAX: usize = 2;
 /// A check is repeated after this many times as long as it took, unless something waits for it.
@@ -89,7 +90,7 @@ pub(super) fn start_due(
     let (has_doubts, is_clear, now_ms) = (session.has_updates(), findings.is_clear(), session.now_ms());
     let (mut shared, machine) = (session.checks.0.lock(), session.read()?.0);
     let held = progress.iter().filter(|(_, it)| it.doubted_since().is_some()).map(|(of, _)| *of);
-    let keys: BTreeSet<Check> = held.chain(machine.doubted()).map(|of| (Subject::Keys, of)).collect();
+    let keys: BTreeSet<Check> = held.chain(machine.doubted()).map(|of| (Subject::Keys, of)).collect_tree();
     let (mut due, mut lines) = (Vec::new(), Vec::new());
     for check @ (subject, of) in keys.into_iter().chain(schemas_of(&machine).map(|of| (Subject::Schemas, of))) {
         let Some((progress, stored)) = progress.get(&of).zip(machine.topics().partition(of)) else { continue };

@@ -25,6 +25,7 @@ use crate::config::security::client::LinkSource;
 use crate::state::command::{Batch, Trim};
 use crate::state::link::{CopiedRecords, LinkAction, LinkUpdate};
 use crate::types::records::aborted::AbortedTransaction;
+use crate::types::trees::CollectTree;
 use crate::types::{Offset, RecordBatch, TopicPartition};
 
 /// How long a broker may be silent. One that throttles reads no request for some seconds.
@@ -141,7 +142,7 @@ impl Fetcher {
         let topics = response.responses.iter();
         let found: BTreeMap<_, _> = topics
             .flat_map(|of| of.partitions.iter().map(|it| ((of.topic.as_str(), it.partition_index), it)))
-            .collect();
+            .collect_tree();
         let (mut copied, mut has_moved, mut out_of_range) = (CopiedRecords::default(), false, Vec::new());
         let (mut first, mut doubted) = (None, Vec::new());
         for (of, &(ref place, position, _)) in due.into_iter().zip(&from) {

@@ -11,6 +11,7 @@ use kafka_protocol::messages::{
 use super::source::{Layout, Place, Source, address, shortened};
 use crate::client::{Client, check, text};
 use crate::state::link::Scope;
+use crate::types::trees::CollectTree;
 
 /// The OffsetFetch requests that are sent before their responses are read.
 const PIPELINED: usize = 50;
@@ -88,7 +89,7 @@ impl Source {
             let listed =
                 self.with(broker, |client| list(client, |name, is_share| is_share || !scope.has_group(name)))?;
             for part in listed.chunks(PIPELINED) {
-                let (mut groups, mut left) = (part.iter().cloned().collect(), bytes_left);
+                let (mut groups, mut left) = (part.iter().cloned().collect_tree(), bytes_left);
                 let names: Vec<String> = part.iter().filter(|it| !it.1.is_share).map(|it| it.0.clone()).collect();
                 self.with(broker, |client| fetch_offsets(client, &names, &mut groups, &mut left))?;
                 for (name, mut group) in groups {

@@ -11,6 +11,7 @@ use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::command::{DeletedOffsets, GroupOffsets, OffsetWrite, Trim};
 use crate::state::link::{LinkAction, LinkUpdate};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Offset, TopicPartition};
 
 /// For how long after the last round a group's outdated offset keeps records that the source has deleted.
@@ -25,7 +26,7 @@ pub(super) fn store(
     groups: &Groups,
     partitions: &Partitions,
 ) -> Result<(), String> {
-    let ids: BTreeMap<&Place, TopicPartition> = partitions.iter().map(|(of, place)| (place, *of)).collect();
+    let ids: BTreeMap<&Place, TopicPartition> = partitions.iter().map(|(of, place)| (place, *of)).collect_tree();
     let (mut commits, mut bytes) = (Vec::<GroupOffsets>::new(), 0);
     for (group, place, (offset, metadata)) in
         groups.iter().flat_map(|(name, group)| group.offsets.iter().map(move |it| (name, it.0, it.1)))

@@ -10,6 +10,7 @@ use crate::state::command::FeatureLevel;
 use crate::state::link::COPIED_SETTINGS;
 use crate::types::settings::names::{Accepted, OFF, TOPIC_NAMES, meaning};
 use crate::types::settings::{Setting, SettingType, TXN_ORDER, Valid, check_together, topic_setting};
+use crate::types::trees::CollectTree;
 
 /// Kafka's `ConfigSource.DYNAMIC_TOPIC_CONFIG` and `DEFAULT_CONFIG`.
 const OF_TOPIC: i8 = 1;
@@ -90,7 +91,7 @@ pub(super) fn follow(machine: &Machine, described: &DescribeConfigsResult) -> Re
 /// Returns the value in effect of each setting, and where it comes from.
 fn values(described: &DescribeConfigsResult) -> BTreeMap<&str, (&str, i8)> {
     let given = described.configs.iter().filter_map(|it| Some((&*it.name, (it.value.as_deref()?, it.config_source))));
-    let mut values: BTreeMap<&str, (&str, i8)> = given.collect();
+    let mut values: BTreeMap<&str, (&str, i8)> = given.collect_tree();
     // Kafka before 3.6 has one limit for both directions, and older versions of Redpanda have none.
     let difference = values.get(DIFFERENCE).copied();
     for name in ["message.timestamp.after.max.ms", "message.timestamp.before.max.ms"] {

@@ -15,6 +15,7 @@ use crate::client::{Client, Options, check, refusal, topic_name};
 use crate::config::address::Address;
 use crate::config::security::client::LinkSource;
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 /// The link has a thread for each broker that leads one of its partitions.
 const BROKERS_MAX: usize = 256;
@@ -160,7 +161,7 @@ impl Source {
                 }
             };
             let others = layout.brokers.values().chain(&self.bootstrap).filter(|other| **other != address);
-            let others: std::collections::BTreeSet<&String> = others.collect();
+            let others: std::collections::BTreeSet<&String> = others.collect_tree();
             self.contacts = [&address].into_iter().chain(others).cloned().collect();
             self.connections.retain(|address, _| self.contacts.contains(address));
             return Ok(layout);
@@ -212,8 +213,9 @@ pub(super) fn list_offsets(
     let response =
         client.request(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics), 4)?;
     let topics = response.topics.iter();
-    let found: BTreeMap<_, _> =
-        topics.flat_map(|of| of.partitions.iter().map(|it| ((of.name.as_str(), it.partition_index), it))).collect();
+    let found: BTreeMap<_, _> = topics
+        .flat_map(|of| of.partitions.iter().map(|it| ((of.name.as_str(), it.partition_index), it)))
+        .collect_tree();
     let offset = |(topic, partition): &Place| match found.get(&(&**topic, *partition)) {
         Some(it) if it.error_code == 0 && it.offset >= 0 => Ok(it.offset),
         other => {

@@ -19,6 +19,7 @@ use crate::state::command::NewTopic;
 use crate::state::link::{Link, LinkAction, LinkUpdate, SCHEMAS};
 use crate::state::topics::Topic;
 use crate::types::TopicPartition;
+use crate::types::trees::CollectTree;
 
 pub(super) const DENIED: &str = "the source denies it; the link's user needs Read and DescribeConfigs";
 pub(super) const COPY_AGAIN: &str = "delete the mirror to copy it again";
@@ -78,7 +79,7 @@ impl Topics {
         super::epochs::follow(session, &link, &layout)?;
         let gone = mirrors.iter().filter(|mirror| !layout.topics.contains_key(mirror.name.as_str()));
         let gone: Vec<&Topic> = gone.map(|mirror| &***mirror).collect();
-        survey.deleted = gone.iter().map(|mirror| mirror.name.clone()).collect();
+        survey.deleted = gone.iter().map(|mirror| mirror.name.clone()).collect_tree();
         survey.error = stop_deleted((session, &link), (source, &layout), gone).err();
         let is_due = !std::mem::replace(&mut self.knows_settings, true);
         let (mut usable, mut outdated) = (Vec::new(), Vec::new());
@@ -110,7 +111,7 @@ impl Topics {
             let partition = |topic, partition| (TopicPartition { topic, partition }, (name.clone(), partition));
             survey.partitions.extend(mirror.iter().flat_map(|it| (0..count as i32).map(|at| partition(it.id, at))));
         }
-        self.stopped = survey.stopped.keys().cloned().collect();
+        self.stopped = survey.stopped.keys().cloned().collect_tree();
         survey.layout = layout;
         survey.error = survey.error.take().or(survey.store_epochs(session, &machine).err());
         Ok(survey)
@@ -164,7 +165,7 @@ impl Survey {
         described: &[DescribeConfigsResult],
     ) -> Result<(), String> {
         let (machine, mut check, mut mirrors) = (session.read()?.0, session.api.mirror_check(), Vec::new());
-        let described: BTreeMap<&str, _> = described.iter().map(|it| (it.resource_name.as_str(), it)).collect();
+        let described: BTreeMap<&str, _> = described.iter().map(|it| (it.resource_name.as_str(), it)).collect_tree();
         for (name, topic) in topics {
             let result = described.get(&***name).ok_or_else(|| format!("DescribeConfigs has left out {name}"))?;
             let wanted = match E::try_from_code(result.error_code) {

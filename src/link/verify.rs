@@ -12,6 +12,7 @@ use super::review::readers::Readers;
 use super::source::{Layout, Place, Source, shortened};
 use crate::registry::STACK_BYTES;
 use crate::state::link::{Review, SCHEMAS, Scope};
+use crate::types::trees::CollectTree;
 
 /// How long a cluster may fail, for example while it elects a leader.
 const RETRY_FOR: Duration = Duration::from_secs(30);
@@ -119,7 +120,7 @@ impl<'a> Comparison<'a> {
 
     fn compare_topics(&mut self, scope: &Scope, mirrors: &[Mirror]) {
         let theirs = &self.clusters[0].1.topics;
-        let counts: BTreeMap<&str, usize> = mirrors.iter().map(|it| (&*it.topic, it.ends.len())).collect();
+        let counts: BTreeMap<&str, usize> = mirrors.iter().map(|it| (&*it.topic, it.ends.len())).collect_tree();
         for (name, topic) in theirs.iter().filter(|(name, _)| scope.has_topic(name)) {
             self.found.differences.extend(match counts.get(&**name) {
                 None => Some(format!("the topic {name} has no mirror")),

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::BatchKeys;
 use crate::types::record_batch::HEADER_BYTES;
+use crate::types::trees::CollectTree;
 
 /// The version of entries that every release reads.
 pub const VERSION: u8 = 1;
@@ -111,7 +112,7 @@ struct Addresses {
 impl From<Addresses> for Members {
     fn from(old: Addresses) -> Self {
         let node = |(rpc, host, port, rack)| Node { rpc, host, port, rack, directory: [0; 16] };
-        let nodes = old.nodes.into_iter().map(|(id, addresses)| (id, node(addresses))).collect();
+        let nodes = old.nodes.into_iter().map(|(id, addresses)| (id, node(addresses))).collect_tree();
         Self { voters: old.voters, nodes }
     }
 }

@@ -12,6 +12,7 @@ use super::request::{Read, Shape};
 use super::values::Version;
 use crate::schemas::Format;
 use crate::types::acl::Operation::Describe;
+use crate::types::trees::CollectTree;
 
 impl<'a> Context<'a> {
     /// Answers a read, with every schema as text.
@@ -33,9 +34,9 @@ impl<'a> Context<'a> {
                 Answer::Many(self.page(all.map(|version| Shown::new(version, Shape::Version))))
             }
             Read::Id(id, shape) => Answer::One(Shown::new(self.by_id(*id)?, *shape)),
-            Read::SubjectsOfId(id) => {
-                Answer::Names(self.page(self.users(*id)?.iter().map(|it| it.subject.clone()).collect::<BTreeSet<_>>()))
-            }
+            Read::SubjectsOfId(id) => Answer::Names(
+                self.page(self.users(*id)?.iter().map(|it| it.subject.clone()).collect_tree::<BTreeSet<_>>()),
+            ),
             Read::VersionsOfId(id) => {
                 Answer::Many(self.page(self.users(*id)?.iter().map(|it| Shown::new(it, Shape::Place))))
             }
@@ -56,7 +57,7 @@ impl<'a> Context<'a> {
                     self.select(subject, *which, options.deleted).or_else(|_| self.select(subject, *which, true))?;
                 let users = self.referrers(subject, Some(found.number));
                 let users = users.filter(|it| self.lists(it.is_deleted) && self.sees(&it.subject));
-                Answer::Numbers(self.page(users.map(|version| version.id).collect::<BTreeSet<_>>()))
+                Answer::Numbers(self.page(users.map(|version| version.id).collect_tree::<BTreeSet<_>>()))
             }
             Read::Config(scope) => self.get_config(scope)?,
             Read::Mode(scope) => self.get_mode(scope)?,

@@ -21,6 +21,7 @@ use super::shared::transfers::Offer;
 use super::{Checkpoint, SegmentError, Segments};
 use crate::disk::{Disk, File};
 use crate::types::checksum::crc32c;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
 /// What start-up found.
@@ -103,7 +104,8 @@ fn is_ours(name: &str) -> bool {
 
 /// Restores the names of the folders that the manifest lists, and removes the other partition folders.
 fn clean_root(disk: &dyn Disk, dir: &Path, manifest: &Manifest) -> Result<(), SegmentError> {
-    let mut names: BTreeSet<PathBuf> = disk.list(dir).map_err(io_error(dir))?.iter().map(|p| full(dir, p)).collect();
+    let mut names: BTreeSet<PathBuf> =
+        disk.list(dir).map_err(io_error(dir))?.iter().map(|p| full(dir, p)).collect_tree();
     let mut known = BTreeSet::new();
     for topic in &manifest.topics {
         for entry in topic.partitions.iter().filter(|entry| !entry.segments.is_empty()) {
@@ -156,8 +158,8 @@ fn recover_segments(disk: &dyn Disk, folder: &Path, entry: &manifest::Partition)
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         Err(error) => return Err(io_error(folder)(error)),
     };
-    let known: BTreeSet<PathBuf> = entry.local().flat_map(|segment| paths_of(folder, segment)).collect();
-    let present: BTreeSet<PathBuf> = listed.iter().map(|path| full(folder, path)).collect();
+    let known: BTreeSet<PathBuf> = entry.local().flat_map(|segment| paths_of(folder, segment)).collect_tree();
+    let present: BTreeSet<PathBuf> = listed.iter().map(|path| full(folder, path)).collect_tree();
     for path in present.difference(&known) {
         disk.remove_file(path).map_err(io_error(path))?;
     }

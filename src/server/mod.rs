@@ -48,6 +48,7 @@ use crate::os::tasks::{SpawnBoxed, spawn_boxed};
 use crate::read::Reader;
 use crate::segments::{SegmentError, Segments};
 use crate::traces::Tracer;
+use crate::types::trees::CollectTree;
 use options::{net_settings, segment_options};
 use signals::Signals;
 
@@ -410,7 +411,7 @@ fn open_storage(
         node_id: config.node_id,
         host: first.host,
         port: first.port,
-        listeners: listeners.collect(),
+        listeners: listeners.collect_tree(),
         rack: config.rack.clone(),
         rpc: config.advertise_rpc_addr.to_string(),
         ..Member::default()

@@ -13,6 +13,7 @@ use crate::sasl::scram;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::security::rules::{SEED, key};
 use crate::tls::PeerTransport;
+use crate::types::trees::CollectTree;
 
 const POLL: Duration = Duration::from_millis(200);
 /// Has the members' subjects, for the time before the log is open.
@@ -86,7 +87,8 @@ pub(super) async fn record_subjects(peers: PeerTransport, log: Log, data_dir: Pa
         let mut others = status.members.iter().filter(|member| member.node_id != status.node_id);
         if log.is_current() && others.all(|member| stored(&log, &name(member.node_id)).is_some()) {
             let configs = log.read(|machine| machine.configs().clone());
-            let all = configs.values_below(&key("subject.")).into_iter().chain([&*own]).map(str::to_owned).collect();
+            let all =
+                configs.values_below(&key("subject.")).into_iter().chain([&*own]).map(str::to_owned).collect_tree();
             peers.set_members(&all);
             if all != saved && tokio::task::block_in_place(|| save(&data_dir.join(SUBJECTS_FILE), &all)).is_ok() {
                 saved = all;

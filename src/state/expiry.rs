@@ -6,10 +6,12 @@ use std::collections::BTreeSet;
 
 use super::Machine;
 use super::command::Expire;
+use crate::types::trees::CollectTree;
 
 impl Machine {
     pub(super) fn apply_expire(&mut self, expire: &Expire) {
-        let ids: BTreeSet<&String> = expire.transactional_ids.iter().filter(|id| self.id_is_idle(id, expire)).collect();
+        let ids: BTreeSet<&String> =
+            expire.transactional_ids.iter().filter(|id| self.id_is_idle(id, expire)).collect_tree();
         if !ids.is_empty() {
             self.forget_transactional_ids(&ids);
         }

@@ -11,13 +11,14 @@ use super::dedupe::Originals;
 use super::producers::{PartitionProducer, Verdict, WrittenBatch, judge_behind};
 use super::stage_storage::hidden_partition;
 use super::{At, Machine};
+use crate::types::trees::CollectTree;
 use crate::types::{BatchKeys, LogIndex, Offset, RecordBatch, Refusal, TopicPartition};
 
 /// Gaps by producer id and partition.
 pub(super) type Gaps<'a> = BTreeMap<(i64, TopicPartition), &'a Gap>;
 
 pub(super) fn by_producer(gaps: &[Gap]) -> Gaps<'_> {
-    gaps.iter().map(|gap| ((gap.producer.producer_id, gap.at), gap)).collect()
+    gaps.iter().map(|gap| ((gap.producer.producer_id, gap.at), gap)).collect_tree()
 }
 
 /// Returns what a producer's state keeps of a batch. `sent` is the batch as the producer sent it, because a retry has

@@ -17,6 +17,7 @@ use super::public_ids::PublicIds;
 use crate::types::codec::CodecChoice;
 use crate::types::restore::{RESTORE_STATE, RestoreState};
 use crate::types::settings::{TopicDefaults, TopicSettings};
+use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId, TopicPartition};
 
 /// The limit on partitions in the cluster. Each takes memory and a directory on every node. A request beyond the limit
@@ -192,7 +193,7 @@ impl Topics {
         let count =
             usize::try_from(new.partitions).ok().filter(|count| *count > 0).ok_or(Refusal::InvalidPartitions)?;
         *left = left.checked_sub(count).ok_or(Refusal::PolicyViolation)?;
-        let configs: BTreeMap<String, String> = new.configs.iter().cloned().collect();
+        let configs: BTreeMap<String, String> = new.configs.iter().cloned().collect_tree();
         let settings = settings_of(&configs, defaults);
         let partitions = vec![Partition::default(); count];
         let topic = Topic { id: new.id, name: new.name.clone(), partitions, configs, settings };
@@ -283,7 +284,7 @@ impl Machine {
         let created = effects.created.iter().map(|(id, ..)| *id);
         let is_deduplicated =
             |id: &TopicId| self.topics.get(*id).is_some_and(|topic| topic.settings.dedupe_header.is_some());
-        let created: BTreeSet<TopicId> = created.filter(is_deduplicated).collect();
+        let created: BTreeSet<TopicId> = created.filter(is_deduplicated).collect_tree();
         if !created.is_empty() {
             self.dedupe.follow(&self.topics, &created);
         }
@@ -295,7 +296,7 @@ impl Machine {
         effects.deleted.extend(results.iter().flatten());
         if !effects.deleted.is_empty() {
             // A set, because every partition of every producer and group is looked up in it.
-            let gone: BTreeSet<TopicId> = effects.deleted.iter().copied().collect();
+            let gone: BTreeSet<TopicId> = effects.deleted.iter().copied().collect_tree();
             self.producers.forget_topics(|partition| gone.contains(&partition.topic));
             self.group_offsets.forget(|_, partition, _| gone.contains(&partition.topic));
             self.dedupe.follow(&self.topics, &gone);

@@ -10,6 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::{Object, Store, StoreError, Task};
+use crate::types::trees::CollectTree;
 
 /// The bytes of a block. This is part of the stored format.
 pub const BLOCK_BYTES: u64 = if cfg!(any(test, feature = "simulation")) { 16 << 10 } else { 4 << 20 };
@@ -81,7 +82,7 @@ impl<Id: Copy + Ord> Tally<Id> {
             blocks += len.div_ceil(BLOCK_BYTES) as usize;
             (id, (len, first))
         };
-        Self { bundles: bundles.map(place).collect(), is_found: vec![false; blocks], parse, listed: 0 }
+        Self { bundles: bundles.map(place).collect_tree(), is_found: vec![false; blocks], parse, listed: 0 }
     }
 
     /// Notes a listed object.

@@ -69,9 +69,12 @@ const CRATES: &[(&str, &[&str])] = &[
     ("prost_reflect", &["schemas"]),
     ("protox_parse", &["schemas"]),
     ("object_store", &["store"]),
-    ("dashmap", &["segments", "read", "log", "net"]),
+    ("dashmap", &["segments", "read", "log", "net", "api"]),
     ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store", "http"]),
 ];
+
+/// Dependencies that are declared only to turn on a feature for another one.
+const FOR_FEATURES: &[&str] = &["pkcs5"];
 
 /// File and folder names that say nothing.
 const EMPTY_NAMES: &[&str] = &["utils", "util", "common", "helpers", "helper", "manager", "service", "misc"];
@@ -162,6 +165,26 @@ fn modules_import_only_what_the_architecture_allows() {
         }
     }
     assert_none(&problems);
+}
+
+#[test]
+fn every_declared_dependency_is_used() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let read = |file: &PathBuf| std::fs::read_to_string(file).expect("readable file");
+    let manifest: toml::Table = read(&root.join("Cargo.toml")).parse().expect("valid TOML");
+    let mut files = Vec::new();
+    collect(&root.join("src"), "rs", &mut files);
+    collect(&root.join("compat-tests/rust/wire"), "rs", &mut files);
+    let with_tests: Vec<String> = files.iter().map(read).collect();
+    let production: Vec<String> = sources().iter().map(|source| source.lines.join("\n")).collect();
+    for (table, texts) in [("dependencies", production), ("dev-dependencies", with_tests)] {
+        let lines = texts.iter().flat_map(|text| text.lines()).map(code);
+        let paths = lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)));
+        let used: Vec<&str> = paths.filter_map(|path| Some(path.trim_start_matches(':').split_once("::")?.0)).collect();
+        let is_used = |name: &str| used.contains(&name.replace('-', "_").as_str()) || FOR_FEATURES.contains(&name);
+        let unused = manifest[table].as_table().expect("a table").keys().filter(|name| !is_used(name));
+        assert_none(&unused.map(|name| format!("{table}: nothing uses {name}")).collect::<Vec<_>>());
+    }
 }
 
 #[test]

@@ -18,6 +18,7 @@ pub(crate) mod restore;
 pub(crate) mod schema;
 pub mod segment_facts;
 pub mod settings;
+pub(crate) mod trees;
 pub(crate) mod varint;
 
 pub use ids::{

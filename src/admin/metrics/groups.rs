@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::family::{self, Family, escaped};
 use crate::leader::GroupCounts;
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 use crate::types::{Offset, TopicPartition};
 
 /// The limit on series by group, topic and partition. Above it, only the totals per group are reported.
@@ -36,7 +37,7 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
     }
     // Report 0 for groups that have only offsets. Otherwise their first rebalance would be the first sample of its
     // series, and `rate` would miss it.
-    let known: BTreeSet<&str> = counts.iter().map(|of| &*of.id).collect();
+    let known: BTreeSet<&str> = counts.iter().map(|of| &*of.id).collect_tree();
     for (group, _) in machine.group_offsets().iter().filter(|(group, _)| !known.contains(&**group)) {
         rebalances.add(&format!("group=\"{}\"", escaped(group)), 0.0);
     }

@@ -21,6 +21,7 @@ use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::groups::{GroupHeader, GroupMember, MemberState, StoredGroup};
 use crate::types::TopicPartition;
+use crate::types::trees::CollectTree;
 
 /// `GET /v1/overview/group`
 pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>) -> Result<Reply, Reply> {
@@ -60,7 +61,7 @@ fn describe(machine: &Machine, id: &str, skip: usize) -> Value {
         })
     });
     let offsets = machine.group_offsets().group(id).into_iter().flat_map(|state| state.offsets.keys());
-    let partitions: BTreeSet<TopicPartition> = offsets.chain(owners.keys()).copied().collect();
+    let partitions: BTreeSet<TopicPartition> = offsets.chain(owners.keys()).copied().collect_tree();
     let row = |of: TopicPartition| {
         let (topic, end) = (&machine.topics().get(of.topic)?.name, machine.topics().partition(of)?.next_offset);
         let committed = machine.group_offsets().get(id, of);
@@ -99,7 +100,7 @@ fn state(group: Option<&StoredGroup>) -> &'static str {
 /// Returns the partitions that a member owns. There are none in a group of another protocol, such as Kafka Connect's.
 fn assigned(machine: &Machine, group: Option<&StoredGroup>, member: &GroupMember) -> BTreeSet<TopicPartition> {
     match (group.map(|group| &group.header), &member.consumer, &member.classic) {
-        (_, Some(consumer), _) => consumer.assigned.iter().chain(&consumer.revoking).map(|(of, _)| *of).collect(),
+        (_, Some(consumer), _) => consumer.assigned.iter().chain(&consumer.revoking).map(|(of, _)| *of).collect_tree(),
         (Some(GroupHeader::Classic(header)), _, Some(classic))
             if header.protocol_type.as_deref() == Some("consumer") =>
         {
@@ -115,5 +116,5 @@ fn classic_assignment(machine: &Machine, bytes: &[u8]) -> Option<BTreeSet<TopicP
         let of = TopicPartition { topic: machine.topics().named(&name)?.id, partition };
         machine.topics().partition(of).map(|_| of)
     };
-    Some(consumer_protocol::partitions(bytes)?.into_iter().filter_map(existing).collect())
+    Some(consumer_protocol::partitions(bytes)?.into_iter().filter_map(existing).collect_tree())
 }

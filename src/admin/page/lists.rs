@@ -24,6 +24,7 @@ use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::transactions::Phase;
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 /// A leader that has lost its quorum delays its replies, and the page must not wait for them.
 const LEADER_WITHIN: Duration = Duration::from_secs(1);
@@ -93,14 +94,14 @@ fn topics(machine: &Machine, bytes: &BTreeMap<TopicId, u64>, selection: &Selecti
 /// Returns each group's number of members. Below feature level 1, only the leader knows them.
 fn member_counts(log: &Log, machine: &Machine) -> Option<BTreeMap<Arc<str>, usize>> {
     if log.serving().is_some() {
-        return Some(log.group_counts().into_iter().map(|of| (of.id, of.members)).collect());
+        return Some(log.group_counts().into_iter().map(|of| (of.id, of.members)).collect_tree());
     }
-    let replicated = || machine.groups().iter().map(|(id, group)| (id.clone(), group.members.len())).collect();
+    let replicated = || machine.groups().iter().map(|(id, group)| (id.clone(), group.members.len())).collect_tree();
     (machine.feature_level() >= FeatureLevel::RESTARTS).then(replicated)
 }
 
 fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>, selection: &Selection) -> Value {
-    let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect();
+    let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect_tree();
     for (group, state) in machine.group_offsets().iter() {
         let lag = state.offsets.iter().filter_map(|(of, committed)| lag(machine, *of, committed.offset));
         *lags.entry(group).or_default() += lag.sum::<i64>();

@@ -17,6 +17,7 @@ use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::settings::topic_setting;
+use crate::types::trees::CollectTree;
 use crate::types::{PartitionId, TopicPartition};
 
 /// `GET /v1/overview/topic`
@@ -31,7 +32,7 @@ fn describe(modules: &Modules, Named { name, skip }: &Named) -> Reply {
         return refused(StatusCode::NOT_FOUND, "there is no topic of this name");
     };
     let sizes = modules.reader.segments().sizes().into_iter().filter(|(of, _)| of.topic == topic.id);
-    let sizes: BTreeMap<usize, u64> = sizes.map(|(of, bytes)| (of.partition as usize, bytes)).collect();
+    let sizes: BTreeMap<usize, u64> = sizes.map(|(of, bytes)| (of.partition as usize, bytes)).collect_tree();
     let partitions = list(topic.partitions.iter().enumerate(), *skip, |(number, partition)| {
         json!({
             "partition": number, "log_start_offset": partition.log_start_offset.0,

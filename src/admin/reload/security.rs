@@ -16,6 +16,7 @@ use crate::state::security::rules::{
 };
 use crate::types::acl::USER_PREFIX;
 use crate::types::settings::{boolean, names};
+use crate::types::trees::CollectTree;
 
 const SUPERUSERS_MAX: usize = 1_000;
 
@@ -30,14 +31,14 @@ pub(super) fn value(name: &str, rules: &Rules, visitor: &Visitor) -> Value {
         _ => {
             let named = own.iter().map(|it| if matches!(it, Mechanism::Scram(_)) { "SCRAM" } else { it.name() });
             let added = (rules.takes_plain && !visitor.settings.are_mechanisms_fixed).then_some("PLAIN");
-            json!(named.chain(own.is_empty().then_some("SCRAM")).chain(added).collect::<BTreeSet<_>>())
+            json!(named.chain(own.is_empty().then_some("SCRAM")).chain(added).collect_tree::<BTreeSet<_>>())
         }
     }
 }
 
 fn items(list: &Value) -> BTreeSet<String> {
     let all = list.as_array().map_or(std::slice::from_ref(list), Vec::as_slice);
-    all.iter().map(super::cluster::text).collect()
+    all.iter().map(super::cluster::text).collect_tree()
 }
 
 /// Validates a value, and returns it as it is stored. `None` resets the property.
@@ -67,7 +68,7 @@ pub(super) fn read(name: &str, given: &Value, visitor: &Visitor) -> Result<Optio
             all = &all - &items(&own);
         }
         MECHANISMS => {
-            all = all.iter().map(|name| name.to_ascii_uppercase()).collect();
+            all = all.iter().map(|name| name.to_ascii_uppercase()).collect_tree();
             let with_plain = value(name, &Rules { takes_plain: true, ..Rules::default() }, visitor);
             if all != items(&own) && all != items(&with_plain) {
                 return fixed();

@@ -15,6 +15,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::{Call, Malformed, Reply};
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 use crate::types::{TopicId, TopicPartition};
 
 /// Kafka's `DescribeLogDirsResponse.UNKNOWN_VOLUME_BYTES`.
@@ -53,7 +54,7 @@ fn topics(
             Some(TopicPartition { topic, partition: *of.1 })
         };
         let named = topics.iter().flat_map(|of| of.partitions.iter().map(|number| (&of.topic, number)));
-        named.filter_map(one).collect::<std::collections::BTreeSet<_>>()
+        named.filter_map(one).collect_tree::<std::collections::BTreeSet<_>>()
     });
     let mut by_topic: BTreeMap<TopicId, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     for (of, bytes) in sizes.iter().filter(|(of, _)| requested.as_ref().is_none_or(|requested| requested.contains(of)))

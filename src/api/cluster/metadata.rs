@@ -35,6 +35,7 @@ use crate::log::Member;
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::Topic;
+use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId};
 
 /// CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
@@ -159,10 +160,10 @@ fn failures(names: &[String], response: Response, version: i16, caller: &Caller)
         Response::Topics(results) => {
             let refused =
                 names.iter().zip(results).filter_map(|(name, result)| Some((name.clone(), code(result.err()?)?)));
-            Some(refused.collect())
+            Some(refused.collect_tree())
         }
         Response::Refused(refusal) => {
-            Some(names.iter().filter_map(|name| Some((name.clone(), code(refusal)?))).collect())
+            Some(names.iter().filter_map(|name| Some((name.clone(), code(refusal)?))).collect_tree())
         }
         _ => None,
     }

@@ -30,6 +30,7 @@ use crate::api::{Call, Encoded, Malformed, Reply, encode};
 use crate::log::cluster::leader_transfer::TransferError;
 use crate::log::{LogStatus, Member};
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 
 /// Kafka's name for the log of its controllers.
 const METADATA_LOG: &str = "__cluster_metadata";
@@ -193,7 +194,7 @@ fn requested_partitions(request: &ElectLeadersRequest, machine: &Machine) -> Req
     };
     let topic = |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
         let known = machine.topics().named(&topic.topic).map_or(0, |topic| topic.partitions.len());
-        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().collect();
+        let numbers: BTreeSet<i32> = topic.partitions.iter().copied().collect_tree();
         let exists = |number: i32| usize::try_from(number).is_ok_and(|number| number < known);
         (topic.topic.clone(), numbers.into_iter().map(|number| (number, exists(number))).collect())
     };

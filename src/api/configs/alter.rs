@@ -30,6 +30,7 @@ use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::{
     SettingType, broker_setting, check_together, read_topic_config, topic_config_name, topic_setting,
 };
+use crate::types::trees::CollectTree;
 
 /// Kafka's `ConfigResource.Type`.
 const TOPIC: i8 = 2;
@@ -181,7 +182,7 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
         }
         BROKER if name.is_empty() => {
             let given = machine.configs().iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-            (ConfigResource::Broker, given.collect())
+            (ConfigResource::Broker, given.collect_tree())
         }
         // A single broker has no dynamic settings, so deleting one is a no-op. `kafka-reassign-partitions.sh` deletes
         // throttle settings this way.
@@ -217,7 +218,7 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
         _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
             .map_err(|error| (E::InvalidRequest, error.to_string()))?,
     }
-    let names: BTreeSet<&String> = given.keys().chain(wanted.keys()).collect();
+    let names: BTreeSet<&String> = given.keys().chain(wanted.keys()).collect_tree();
     let changed = names.into_iter().filter(|name| given.get(*name) != wanted.get(*name));
     let change = |name: &String| ConfigChange {
         resource: resource.clone(),

@@ -13,6 +13,7 @@ use super::Decision;
 use super::access::{Access, THE_CLUSTER};
 use crate::api::Api;
 use crate::types::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
+use crate::types::trees::CollectTree;
 
 /// Describe.
 pub fn describe_acls(_: &mut m::DescribeAclsRequest, access: &Access, _: &Api) -> Decision<m::DescribeAclsResponse> {
@@ -158,7 +159,7 @@ pub fn alter_users(
 ) -> Decision<m::AlterUserScramCredentialsResponse> {
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
         let deleted = request.deletions.iter().map(|of| &of.name);
-        let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|of| &of.name)).cloned().collect();
+        let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|of| &of.name)).cloned().collect_tree();
         let result = |user| AlterUserScramCredentialsResult::default().with_user(user).with_error_code(code);
         m::AlterUserScramCredentialsResponse::default().with_results(users.into_iter().map(result).collect())
     })

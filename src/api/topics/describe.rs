@@ -26,6 +26,7 @@ use crate::config::limits::DESCRIBED_PARTITIONS_MAX;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 /// Answers DescribeTopicPartitions.
 ///
@@ -45,9 +46,9 @@ fn page(request: &DescribeTopicPartitionsRequest, machine: &Machine, view: &View
         .map_or((String::new(), 0), |cursor| (cursor.topic_name.to_string(), cursor.partition_index));
     let all = request.topics.is_empty();
     let named: BTreeSet<&str> = if all {
-        machine.topics().iter().map(|topic| topic.name.as_str()).collect()
+        machine.topics().iter().map(|topic| topic.name.as_str()).collect_tree()
     } else {
-        request.topics.iter().map(|topic| topic.name.as_str()).collect()
+        request.topics.iter().map(|topic| topic.name.as_str()).collect_tree()
     };
     if from.1 < 0 || !all && request.cursor.is_some() && !named.contains(from.0.as_str()) {
         return all_invalid(&named, all);

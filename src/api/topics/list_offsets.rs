@@ -36,6 +36,7 @@ use crate::read::{Isolation, SegmentError, Stable};
 use crate::state::Machine;
 use crate::state::partitions::Partition;
 use crate::types::records::aborted::END_OF_RECORDS_TAG;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
 
 /// Limits the number of concurrent timestamp searches.
@@ -117,7 +118,7 @@ fn list(lookup: &Lookup, request: ListOffsetsRequest, version: i16) -> ListOffse
         let partitions = partitions.collect();
         let id = topic.unknown_tagged_fields.get(&TOPIC_ID_TAG).map(|_| (TOPIC_ID_TAG, lookup.topic_id(&topic.name)));
         let response = ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions);
-        response.with_unknown_tagged_fields(id.into_iter().collect())
+        response.with_unknown_tagged_fields(id.into_iter().collect_tree())
     });
     ListOffsetsResponse::default().with_topics(topics.collect())
 }

@@ -43,6 +43,7 @@ use crate::state::command::NewTopic;
 use crate::state::topics::PARTITIONS_MAX;
 use crate::types::acl::ERASE_REGISTRY_TAG;
 use crate::types::settings::{check_together, read_topic_config, topic_config_name};
+use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId};
 use folders::NewFolders;
 
@@ -169,7 +170,7 @@ fn plan_one(
             Err(message) => return refuse(E::InvalidConfig, message),
         }
     }
-    let wanted = configs.iter().cloned().collect();
+    let wanted = configs.iter().cloned().collect_tree();
     let check_tiering = |()| tiering::check(&topic.name, &wanted, machine, &settings.running.read());
     let checked = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     if let Err(message) = checked.and_then(|()| check_level(&topic.name, &wanted, machine)).and_then(check_tiering) {
@@ -304,7 +305,7 @@ fn created_one(
         out.topic_id = Uuid::from_bytes(topic.id.0);
     }
     if version >= 5 {
-        let configs: BTreeMap<String, String> = topic.configs.iter().cloned().collect();
+        let configs: BTreeMap<String, String> = topic.configs.iter().cloned().collect_tree();
         let one = |value: Value| {
             CreatableTopicConfigs::default()
                 .with_name(StrBytes::from_string(value.name))

@@ -16,6 +16,7 @@ pub use crate::client::{EARLIEST, LATEST};
 use crate::client::{Options, is_final};
 use crate::types::records::aborted::END_OF_RECORDS_TAG;
 use crate::types::restore::RESTORE_STATE;
+use crate::types::trees::CollectTree;
 
 /// Timeout of a response. A request on a topic with thousands of partitions takes a few seconds.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
@@ -138,7 +139,7 @@ pub fn offsets_until(
     partitions: &[i32],
     (of, end): (i64, End),
 ) -> Result<Vec<Result<i64, i16>>, String> {
-    let tags = || (end == End::OfRecords).then(|| (END_OF_RECORDS_TAG, Bytes::new())).into_iter().collect();
+    let tags = || (end == End::OfRecords).then(|| (END_OF_RECORDS_TAG, Bytes::new())).into_iter().collect_tree();
     let partition = |index: &i32| {
         let partition = ListOffsetsPartition::default().with_partition_index(*index);
         partition.with_timestamp(of).with_unknown_tagged_fields(tags())

@@ -19,6 +19,7 @@ use crate::types::RecordBatch;
 use crate::types::record_batch::sequence_plus;
 use crate::types::records::reader::each_record;
 use crate::types::records::writer::{Builder, Content, Origin};
+use crate::types::trees::CollectTree;
 
 /// How long to ask for a producer id. A new leader needs a moment before it gives one out.
 const PRODUCER_ID_WITHIN: Duration = Duration::from_secs(2);
@@ -223,7 +224,7 @@ impl<'a> Sender<'a> {
     fn take_request(&mut self) -> Vec<Batch> {
         let busy = self.in_flight.iter().flat_map(|(_, batches)| batches).map(|batch| batch.partition);
         let mut blocked: BTreeSet<i32> =
-            busy.filter(|partition| !self.is_idempotent() || !self.started.contains(partition)).collect();
+            busy.filter(|partition| !self.is_idempotent() || !self.started.contains(partition)).collect_tree();
         let mut taken = Vec::new();
         for batch in std::mem::take(&mut self.waiting) {
             if taken.len() < BATCHES_PER_REQUEST_MAX && blocked.insert(batch.partition) {

@@ -19,6 +19,7 @@ use std::ffi::OsString;
 use clap::CommandFactory;
 
 use crate::config::security::http::SERVICES;
+use crate::types::trees::CollectTree;
 
 /// A translated command line, and the parts that were ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -107,7 +108,7 @@ fn flags() -> BTreeMap<String, bool> {
         let all = flag.get_long_and_visible_aliases().unwrap_or_default();
         all.into_iter().map(|name| (format!("--{name}"), valued(flag))).collect::<Vec<_>>()
     };
-    serve.flat_map(names).collect()
+    serve.flat_map(names).collect_tree()
 }
 
 #[cfg(test)]

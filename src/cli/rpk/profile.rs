@@ -17,6 +17,7 @@ use crate::cli::login;
 use crate::cli::output::write_stderr;
 use crate::config::address::Address;
 use crate::config::boolean;
+use crate::types::trees::CollectTree;
 
 const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
 /// Holds the listeners of the node in this container, in a file for each flag. Only the image has the directory.
@@ -270,7 +271,11 @@ impl Flags {
                 None => return Err(format!("-X {key} is not supported; see --help")),
             }
         }
-        Ok(all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| (key.to_owned(), value)).collect())
+        Ok(all
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect_tree())
     }
 }
 

@@ -13,6 +13,7 @@ use super::print::{Format, check, plain, table};
 use super::{confirm, key_and_value, list, yaml};
 use crate::cli::client::{Client, text};
 use crate::cli::security::quota::parse_quota;
+use crate::types::trees::CollectTree;
 
 const DEFAULT: &str = "<default>";
 /// Kafka's `MatchType` for any name. An exact name is 0, and the default is 1.
@@ -76,7 +77,7 @@ pub(super) struct Names {
 
 impl Names {
     fn entity(&self) -> Result<Entity, String> {
-        let mut entity: Entity = self.default.iter().map(|kind| (kind.clone(), None)).collect();
+        let mut entity: Entity = self.default.iter().map(|kind| (kind.clone(), None)).collect_tree();
         for item in list(&self.name)? {
             let (kind, name) = key_and_value(&item).map_err(|why| format!("--name {item}: {why}"))?;
             if entity.insert(kind, Some(name)).is_some() {
@@ -105,9 +106,9 @@ fn describe(client: &mut Client, request: &DescribeClientQuotasRequest) -> Resul
     let all = response.entries.iter().flatten().map(|entry| {
         let entity =
             entry.entity.iter().map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)));
-        (entity.collect(), entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect())
+        (entity.collect_tree(), entry.values.iter().map(|quota| (quota.key.to_string(), quota.value)).collect_tree())
     });
-    Ok(all.collect())
+    Ok(all.collect_tree())
 }
 
 /// Sets or deletes quotas.

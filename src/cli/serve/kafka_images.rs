@@ -9,12 +9,13 @@ use crate::config::security::jaas;
 use crate::config::settings::Settings;
 use crate::config::{Choices, ConfigError, SettingValue, file};
 use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::trees::CollectTree;
 
 type Set = BTreeMap<String, String>;
 
 fn choices(set: impl IntoIterator<Item = (String, String)>) -> Choices {
     Choices {
-        set: set.into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect(),
+        set: set.into_iter().map(|(name, value)| (name, SettingValue::Text(value))).collect_tree(),
         ..Choices::default()
     }
 }
@@ -75,7 +76,7 @@ fn add_bitnami(variables: &Variables, set: &mut Set, findings: &mut Findings) {
     };
     let map = Set::from_iter(pairs("listener.security.protocol.map"));
     let listeners: Set =
-        pairs("listeners").into_iter().map(|(it, _)| (it.clone(), map.get(&it).cloned().unwrap_or(it))).collect();
+        pairs("listeners").into_iter().map(|(it, _)| (it.clone(), map.get(&it).cloned().unwrap_or(it))).collect_tree();
     let mut add = |name: &str, value: &str| _ = set.entry(name.to_ascii_lowercase()).or_insert(value.to_owned());
     if listeners.values().any(|protocol| protocol.ends_with("SSL")) {
         let (dir, is_pem) = (

@@ -21,6 +21,7 @@ use crate::config::settings::Settings;
 use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::trees::CollectTree;
 pub(super) use fallbacks::mark_order;
 use sources::Resolved;
 
@@ -208,7 +209,7 @@ impl ServeArgs {
         let own = std::iter::successors(Some(line), |level| Some(level.subcommand()?.1)).last().unwrap_or(line);
         let ids = own.ids().map(ToString::to_string);
         let ids = ids.filter(|id| own.value_source(id) == Some(ValueSource::EnvVariable));
-        let by_variable = ids.map(|id| (id.clone(), fallbacks::variable_of(&id))).collect();
+        let by_variable = ids.map(|id| (id.clone(), fallbacks::variable_of(&id))).collect_tree();
         Self { is_start, by_variable, ..self.clone() }
     }
 

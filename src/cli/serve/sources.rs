@@ -16,6 +16,7 @@ use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, f
 use crate::server::protections::Sources;
 use crate::server::upkeep;
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
+use crate::types::trees::CollectTree;
 
 /// Where Redpanda's image keeps its configuration.
 const REDPANDA_YAML: &str = "/etc/redpanda/redpanda.yaml";
@@ -87,7 +88,7 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
     let (layers, properties) = files.layers(order, args, of_image, &bootstrap.properties, &mut findings);
     let has_yaml = !files.of_node.0.is_empty() || !bootstrap.properties.0.is_empty();
     let sources =
-        Sources { has_files: has_yaml || files.own.is_some(), properties: properties.0.keys().cloned().collect() };
+        Sources { has_files: has_yaml || files.own.is_some(), properties: properties.0.keys().cloned().collect_tree() };
     let (config, follows_variables, has_new_defaults) = (config_of(&layers, order), false, false);
     let mut resolved = Resolved {
         args: args.clone(),
@@ -238,7 +239,7 @@ fn take_equal(from: &mut Choices, other: &Choices) -> Choices {
         admin_addr: take(&mut from.admin_addr, &other.admin_addr),
         seeds: take(&mut from.seeds, &other.seeds),
         rack: take(&mut from.rack, &other.rack),
-        set: from.set.extract_if(.., |key, value| other.set.get(key) == Some(value)).collect(),
+        set: from.set.extract_if(.., |key, value| other.set.get(key) == Some(value)).collect_tree(),
         ..Choices::default()
     }
 }

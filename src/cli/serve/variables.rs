@@ -9,6 +9,7 @@ use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::settings::Settings;
 use crate::config::{Config, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
+use crate::types::trees::CollectTree;
 
 /// Says whether to `follow` the variables of Kafka's images, or to `ignore` all that ask for a protection.
 pub(super) const CHOICE: &str = "KATOMIC_KAFKA_VARIABLES";
@@ -23,7 +24,7 @@ pub(super) type Variables = BTreeMap<String, String>;
 pub(super) fn all() -> Variables {
     let all = std::env::vars_os()
         .filter_map(|(name, it)| Some((name.into_string().ok()?, it.to_string_lossy().trim().to_owned())));
-    all.filter(|(_, value)| !value.is_empty()).collect()
+    all.filter(|(_, value)| !value.is_empty()).collect_tree()
 }
 
 /// Returns the variables that ask for a protection which a configuration lacks.

@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use super::{Config, ConfigError, Mode};
 use crate::types::acl::{Policy, USER_PREFIX};
+use crate::types::trees::CollectTree;
 pub(crate) use dropped::dropped_listeners;
 use given::Reader;
 pub(crate) use given::{Given, Secret, of_listener};
@@ -206,7 +207,7 @@ impl Security {
     fn check_ports(&self, config: &Config, from: Reader<'_>) {
         let ports = [ADMIN, RPC, http::PROXY.name, http::REGISTRY.name].into_iter();
         let ports = ports.chain(self.http.iter().map(|it| it.name.as_str()));
-        let ports: Vec<_> = ports.collect::<BTreeSet<_>>().into_iter().map(|port| (port, port)).collect();
+        let ports: Vec<_> = ports.collect_tree::<BTreeSet<_>>().into_iter().map(|port| (port, port)).collect();
         let named = from.list(UNSECURED_PORTS, ',').filter_map(|word| from.choose(UNSECURED_PORTS, word, &ports));
         let named: Vec<_> = named.collect();
         let enforces = self.policy.as_ref().is_some_and(|policy| !policy.audit) && config.mode == Mode::Production;
@@ -340,5 +341,5 @@ fn principals(from: Reader<'_>, name: &str) -> BTreeSet<String> {
         let user = text.strip_prefix(USER_PREFIX).filter(|user| !user.is_empty() && !user.contains(USER_PREFIX));
         from.need(user.map(|_| text.to_owned()), name, "a list such as User:ann;User:bob")
     };
-    from.list(name, ';').filter_map(principal).collect()
+    from.list(name, ';').filter_map(principal).collect_tree()
 }

@@ -12,6 +12,7 @@ use std::ops::RangeInclusive;
 
 use super::{ConfigError, Mode};
 use crate::types::settings::{check_together, inherited};
+use crate::types::trees::CollectTree;
 use text::Place;
 use text::Place::{Flag, Int, Long, OneOf, Text, Unset};
 
@@ -349,7 +350,7 @@ impl Settings {
     /// Returns the settings that differ in `new`, with their new values.
     pub fn changes(&self, new: &Self) -> Changes {
         let changed = Self::names().filter(|name| self.get(name) != new.get(name));
-        changed.map(|name| (name, new.get(name))).collect()
+        changed.map(|name| (name, new.get(name))).collect_tree()
     }
 
     /// Returns `katomic.feature.level.max` in the width of a level.

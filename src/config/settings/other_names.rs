@@ -9,6 +9,7 @@ use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
 use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, inherited, topic_setting, whole_number};
+use crate::types::trees::CollectTree;
 
 /// What was given under such names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -124,7 +125,7 @@ impl Settings {
             let value = given.get(broker_name).cloned().or_else(|| roll_ms().filter(|_| name == "segment.ms"))?;
             (topic_setting(name)?.default != Some(&value)).then_some((name, value))
         };
-        inherited().filter_map(one).collect()
+        inherited().filter_map(one).collect_tree()
     }
 
     /// Lowers `message.max.bytes` to the size of a request. Earlier releases started with more, so it is not refused.

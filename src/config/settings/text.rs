@@ -8,6 +8,7 @@ use super::{Settings, rows};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::whole_number;
+use crate::types::trees::CollectTree;
 use Place::{Flag, Int, Long, OneOf, Secret, Text, Unset};
 
 impl Settings {
@@ -61,7 +62,7 @@ impl Settings {
 
     /// Returns all settings that have a value, as text.
     pub fn all(&self) -> BTreeMap<String, String> {
-        Self::names().filter_map(|name| Some((name.to_owned(), self.get(name)?))).collect()
+        Self::names().filter_map(|name| Some((name.to_owned(), self.get(name)?))).collect_tree()
     }
 
     /// Returns the names of all settings, including those without a value.

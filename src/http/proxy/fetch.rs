@@ -22,6 +22,7 @@ use crate::http::body::{self, Share};
 use crate::http::leader::{NO_LEADER, Tries};
 use crate::http::reply::{Failure, Reply};
 use crate::types::records::reader::any_compressed;
+use crate::types::trees::CollectTree;
 
 /// The last version that names topics.
 const VERSION: i16 = 12;
@@ -160,8 +161,9 @@ impl LongPoll {
 /// Fills a page in the order of the cursors. Once it has a record, a partition's error is left for a later request.
 fn fill(mut page: Page, response: &FetchResponse, cursors: &mut [Cursor], share: &mut Share) -> Result<Found, Again> {
     let topics = response.responses.iter();
-    let fetched: BTreeMap<_, _> =
-        topics.flat_map(|of| of.partitions.iter().map(|it| ((of.topic.as_str(), it.partition_index), it))).collect();
+    let fetched: BTreeMap<_, _> = topics
+        .flat_map(|of| of.partitions.iter().map(|it| ((of.topic.as_str(), it.partition_index), it)))
+        .collect_tree();
     let mut again = None;
     for (at, Cursor { topic, partition, next }) in cursors.iter_mut().enumerate() {
         let (place, before) = ((topic.as_str(), *partition), *next);

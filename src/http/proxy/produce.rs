@@ -28,6 +28,7 @@ use crate::http::reply::{Failure, Reply};
 use crate::types::atomic::{AtMost, RECORDS_MAX};
 use crate::types::records::partitioner::partition_of;
 use crate::types::records::writer::{Builder, Content, Origin};
+use crate::types::trees::CollectTree;
 
 const VERSION: i16 = 9;
 const TIMEOUT_MS: i32 = 10_000;
@@ -217,7 +218,9 @@ async fn send(session: &mut Session, frame: &Bytes) -> Option<BTreeMap<i32, Resu
         }
     };
     let partitions = topics.iter().flat_map(|topic| &topic.partition_responses);
-    Some(partitions.map(|it| (it.index, E::try_from_code(it.error_code).map_or(Ok(it.base_offset), Err))).collect())
+    Some(
+        partitions.map(|it| (it.index, E::try_from_code(it.error_code).map_or(Ok(it.base_offset), Err))).collect_tree(),
+    )
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use crate::leader::groups::classic::rebalance;
 use crate::leader::groups::consumer_protocol;
 use crate::leader::request::{Client, ClientKey};
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 use crate::types::{Now, TopicPartition};
 
 /// What a member was assigned: topic names and partition numbers.
@@ -119,7 +120,7 @@ impl Groups {
 
 fn named(machine: &Machine, member: &consumer::member::Member) -> Assigned {
     let name = |of: &TopicPartition| Some((machine.topics().get(of.topic)?.name.clone(), of.partition));
-    member.assigned.keys().filter_map(name).collect()
+    member.assigned.keys().filter_map(name).collect_tree()
 }
 
 fn assigned(group: &Group, member: &Member) -> Option<Assigned> {

@@ -14,6 +14,7 @@ use crate::state::groups::{
     ClassicHeader, ClassicMember, GroupAction, GroupChange, GroupHeader, GroupMember, MemberChange, Opaque, StoredGroup,
 };
 use crate::types::Now;
+use crate::types::trees::CollectTree;
 
 impl Groups {
     /// Loads the replicated groups at the start of a term, and gives each member a full session timeout.
@@ -67,11 +68,11 @@ impl Groups {
             return stored.map(|_| self.entries(id, Vec::new(), GroupAction::Delete)).unwrap_or_default();
         };
         let member_ids: BTreeSet<&Arc<str>> = match marked {
-            Marked::Members(member_ids) => member_ids.iter().collect(),
+            Marked::Members(member_ids) => member_ids.iter().collect_tree(),
             Marked::All => (stored.into_iter().flat_map(|group| group.members.keys()))
                 .chain(classic.into_iter().flat_map(|group| group.members.keys()))
                 .chain(consumers.into_iter().flat_map(|group| group.members.keys()))
-                .collect(),
+                .collect_tree(),
         };
         let change = |member_id: &Arc<str>| {
             let member = match consumers {

@@ -21,6 +21,7 @@ use crate::leader::transactions::connections::EarlierTerms;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, FusedArm, FusedForget, Outcome};
+use crate::types::trees::CollectTree;
 use crate::types::{ConnectionId, LogIndex, TopicPartition};
 
 /// Returns a partition as (topic name, number), the form used in assignments.
@@ -325,7 +326,7 @@ impl OutboxHandler<'_> {
     }
 
     pub fn update_worker(&mut self, cx: &mut EventContext<'_>, key: &ClientKey) {
-        let live: BTreeSet<Arc<str>> = self.groups.live(key).map(|(_, member)| member.clone()).collect();
+        let live: BTreeSet<Arc<str>> = self.groups.live(key).map(|(_, member)| member.clone()).collect_tree();
         let Some(worker) = self.outbox.workers.get_mut(key) else { return };
         worker.retain_members(|member| live.contains(member));
         if let Some(arming) = worker.arming.as_mut() {

@@ -16,6 +16,7 @@ use crate::leader::request::{Caller, ClientKey, OffsetCommit, OffsetFetch, Respo
 use crate::leader::transactions::connections::EarlierTerms;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::{GroupOffsets, Outcome};
+use crate::types::trees::CollectTree;
 use crate::types::{ConnectionId, Refusal, TopicPartition};
 
 /// What must follow the result of a worker's entry, in this order.
@@ -229,7 +230,7 @@ impl FusedCommitHandler<'_> {
             self.flush_handler().flush(cx, key);
         }
         let stage = self.outbox.take_stage(key);
-        let partitions = offsets.iter().map(|write| write.of).collect();
+        let partitions = offsets.iter().map(|write| write.of).collect_tree();
         let offsets = GroupOffsets { group: group.to_string(), offsets };
         let Some(ticket) = self.flush_handler().propose_fused(cx, key, stage, Some(offsets)) else { return };
         self.groups.hold(&group);

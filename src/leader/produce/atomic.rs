@@ -19,6 +19,7 @@ use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::atomic::{Atomic, AtomicResult, OffsetChange, RequestId, Writes};
 use crate::state::command::{Command, FeatureLevel, Outcome};
 use crate::types::Refusal;
+use crate::types::trees::CollectTree;
 
 /// The requests that may wait for one entry with their key.
 const WAITING_PER_KEY_MAX: usize = 64;
@@ -147,7 +148,8 @@ impl AtomicHandler<'_> {
         present_ms: i64,
     ) {
         let keys = self.produces.dedupe.deduplicate_staged(cx, &mut writes.batches, self.stats);
-        let groups: BTreeSet<Arc<str>> = writes.offsets.iter().map(|change| change.group.as_str().into()).collect();
+        let groups: BTreeSet<Arc<str>> =
+            writes.offsets.iter().map(|change| change.group.as_str().into()).collect_tree();
         let lasts_ms =
             cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.transactions.staging.receipt_ms);
         let receipt = id.map(|id| (id, present_ms.saturating_add(lasts_ms)));

@@ -12,6 +12,7 @@ pub use crate::leader::request::transactions::{DescribedTransaction, ListedTrans
 use crate::leader::request::transactions::{Held, standing};
 use crate::leader::request::{Response, Token};
 use crate::state::transactions::Phase;
+use crate::types::trees::CollectTree;
 
 // The names of earlier releases.
 #[doc(hidden)]
@@ -26,7 +27,7 @@ impl Transactions {
     pub fn list_transactions(&self, cx: &mut EventContext<'_>, token: Token) {
         let staged = self.by_id.iter();
         let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_ref()?))));
-        let listed = ListedTransactions { known: cx.machine.transactions().clone(), held: held.collect() };
+        let listed = ListedTransactions { known: cx.machine.transactions().clone(), held: held.collect_tree() };
         cx.reply(token, Response::Transactions(Box::new(listed)));
     }
 

@@ -17,6 +17,7 @@ use crate::link::source::{CLIENT_ID, Source, shortened};
 use crate::state::link::{LinkUpdate, Review};
 use crate::state::security::{Entity, ITEMS_MAX, Name, QuotaKind, Security, SecurityChange};
 use crate::types::acl::{ANONYMOUS, ANY_USER, Acl, Operation, Permission, USER_PREFIX};
+use crate::types::trees::CollectTree;
 
 /// The ACLs or quotas of one entry. Each has two names of at most 1 KiB.
 const PER_ENTRY: usize = 200;
@@ -104,7 +105,7 @@ fn read_acls(source: &mut Source, review: &mut Review) -> Result<Option<BTreeSet
 }
 
 fn acls_of(security: &Security) -> BTreeSet<Acl> {
-    security.acls.iter().flat_map(|(of, rules)| rules.iter().map(move |rule| (of.clone(), rule.clone()))).collect()
+    security.acls.iter().flat_map(|(of, rules)| rules.iter().map(move |rule| (of.clone(), rule.clone()))).collect_tree()
 }
 
 fn store_acls(
@@ -127,7 +128,7 @@ fn store_acls(
         acls.chunks(PER_ENTRY).try_for_each(|part| session.update(LinkUpdate::Access(change(part.to_vec()))))?;
     }
     let closed = wanted.iter().filter(|(_, it)| it.permission == Permission::Deny && it.covers(Operation::Write));
-    let closed: BTreeSet<&String> = closed.map(|(pattern, _)| &pattern.name).collect();
+    let closed: BTreeSet<&String> = closed.map(|(pattern, _)| &pattern.name).collect_tree();
     review.equal.push(match closed.is_empty() {
         true => format!("{} ACLs", wanted.len()),
         false => format!("{} ACLs, also those that deny Write on {}", wanted.len(), some_of(closed)),
@@ -169,7 +170,7 @@ fn read_quotas(source: &mut Source, review: &mut Review) -> Result<Rates, String
 
 fn rates_of(security: &Security) -> Rates {
     let entities = security.quotas.entities.iter();
-    entities.flat_map(|(of, rates)| rates.iter().map(move |(kind, rate)| ((of.clone(), *kind), *rate))).collect()
+    entities.flat_map(|(of, rates)| rates.iter().map(move |(kind, rate)| ((of.clone(), *kind), *rate))).collect_tree()
 }
 
 fn store_quotas(
@@ -179,10 +180,10 @@ fn store_quotas(
     review: &mut Review,
 ) -> Result<(), String> {
     let (all, copied, mut changes, mut equal) = (rates_of(all), rates_of(copied), Vec::new(), wanted.len());
-    if all.keys().chain(wanted.keys()).map(|(entity, _)| entity).collect::<BTreeSet<_>>().len() > ITEMS_MAX {
+    if all.keys().chain(wanted.keys()).map(|(entity, _)| entity).collect_tree::<BTreeSet<_>>().len() > ITEMS_MAX {
         return Err(format!("this cluster would have more than {ITEMS_MAX} quotas"));
     }
-    for key @ (entity, kind) in wanted.keys().chain(copied.keys()).collect::<BTreeSet<_>>() {
+    for key @ (entity, kind) in wanted.keys().chain(copied.keys()).collect_tree::<BTreeSet<_>>() {
         let (theirs, ours) = (wanted.get(key), all.get(key));
         if theirs != ours && (ours.is_none() || ours == copied.get(key)) {
             changes.push((entity.clone(), vec![(*kind, theirs.copied())]));

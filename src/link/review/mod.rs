@@ -16,6 +16,7 @@ use super::topics::Survey;
 use crate::state::Machine;
 use crate::state::link::{Review, SCHEMAS};
 use crate::types::TopicPartition;
+use crate::types::trees::CollectTree;
 
 /// The names in one line.
 const NAMES_MAX: usize = 20;
@@ -90,7 +91,7 @@ fn add_topics(machine: &Machine, survey: &Survey, review: &mut Review) {
     for ((setting, why), topics) in &survey.settings_left {
         review.stays_behind.push(format!("{setting} of {}: {why}", some_of(topics)));
     }
-    let differing: BTreeSet<_> = survey.settings_left.values().flatten().collect();
+    let differing: BTreeSet<_> = survey.settings_left.values().flatten().collect_tree();
     let topics = survey.partitions.values().filter(|(topic, partition)| *partition == 0 && !differing.contains(topic));
     if survey.error.is_none() {
         review.equal.push(format!("the settings of {} topics", topics.count()));

@@ -7,6 +7,7 @@ use super::some_of;
 use crate::link::groups::{Group, Groups};
 use crate::link::source::{Layout, Source, shortened};
 use crate::state::link::{Patterns, Review, SCHEMAS, Scope};
+use crate::types::trees::CollectTree;
 
 /// A source hides the groups that a user may not describe. It does deny a request for one, even if none has this name.
 const ANY_GROUP: &str = "katomic-link-probe";
@@ -34,7 +35,7 @@ impl Readers {
             denied.extend(source.denies_group(name)?.then(|| name.clone()));
         }
         let topics = layout.topics.keys().filter(|name| &***name != SCHEMAS && scope.has_topic(name));
-        let mut unread: BTreeSet<Arc<str>> = topics.cloned().collect();
+        let mut unread: BTreeSet<Arc<str>> = topics.cloned().collect_tree();
         for (topic, _) in linked.values().chain(others.values()).flat_map(|group| group.offsets.keys()) {
             unread.remove(topic);
         }
@@ -47,7 +48,7 @@ impl Readers {
         const RIGHT: &str = "the link's user needs Describe on";
         let ignored = Scope::from(Patterns { topics: String::new(), groups: ignored.to_owned(), has_schemas: false });
         for (name, group) in self.others.iter().filter(|(_, group)| group.is_share || !group.is_denied) {
-            let topics: BTreeSet<_> = group.offsets.keys().map(|(topic, _)| topic).collect();
+            let topics: BTreeSet<_> = group.offsets.keys().map(|(topic, _)| topic).collect_tree();
             let line = format!("the group {:?} reads {}, and is not linked", shortened(name), some_of(topics));
             if group.is_share {
                 review.stays_behind.push(format!("the share group {:?}: there are none here", shortened(name)));

@@ -16,6 +16,7 @@ use crate::os::Instant;
 use crate::segments::Sealed;
 use crate::state::archive::{BundleId, Tenure};
 use crate::store::{StoreError, Tally};
+use crate::types::trees::CollectTree;
 
 /// A small store is audited no more often than one that takes this many requests.
 const REQUESTS_MIN: usize = 5;
@@ -88,7 +89,7 @@ impl Archiver {
             tally = self.store.fold("data", tally, Tally::add).await?;
         }
         let damaged = self.cache.damaged().await?;
-        let missing = tally.incomplete().chain(damaged.iter().filter_map(|key| BundleId::parse(key))).collect();
+        let missing = tally.incomplete().chain(damaged.iter().filter_map(|key| BundleId::parse(key))).collect_tree();
         let backup = Audited::read(self, bases, &archive, &missing).await?;
         let requests = (1 + tally.listed / KEYS_PER_REQUEST + damaged.len() + backup.requests).max(REQUESTS_MIN);
         if began.elapsed() > Duration::from_secs(10) {

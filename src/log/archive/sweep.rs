@@ -11,6 +11,7 @@ use super::plan::SEGMENTS_PER_ENTRY_MAX;
 use super::{ArchiveError, Archiver, Rounds, backup, history};
 use crate::os::Instant;
 use crate::state::archive::{ArchiveChange, BundleId, Tenure};
+use crate::types::trees::CollectTree;
 
 /// Why a tenure must end.
 pub(super) enum Reason {
@@ -76,7 +77,7 @@ async fn delete_retired(archiver: &Archiver, tenure: Tenure) -> Result<(), Archi
         return Ok(());
     }
     // In this order no base is missed: one that begins later does not have bundles that are retired now.
-    let mut bases: BTreeSet<u64> = archiver.backup.base_in_progress().into_iter().collect();
+    let mut bases: BTreeSet<u64> = archiver.backup.base_in_progress().into_iter().collect_tree();
     bases.extend(backup::base_indexes(&archiver.store).await?);
     let unused = retired.into_iter().filter(|(_, in_use)| bases.range(in_use.clone()).next().is_none());
     let unused: Vec<BundleId> = unused.map(|(id, _)| id).collect();

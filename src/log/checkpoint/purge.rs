@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::log::raft::types::RaftMetrics;
+use crate::types::trees::CollectTree;
 
 /// The inputs of the decision.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,7 +47,7 @@ impl Needs {
         others.retain(|id| *id != metrics.id);
         let matched = metrics.replication.as_ref().map(|replication| {
             let at = |id: &u64| replication.get(id).cloned().flatten().map_or(0, |id| id.index());
-            others.iter().map(|id| (*id, at(id))).collect()
+            others.iter().map(|id| (*id, at(id))).collect_tree()
         });
         Self { alone: others.is_empty(), matched, ..Self::default() }
     }

@@ -27,6 +27,7 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, ClusterStatus, Discovered, PeerRequest};
 use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, seen_by_leader};
 use crate::os::Instant;
+use crate::types::trees::CollectTree;
 
 /// A node searches for its peers after this long without hearing a leader. This is longer than an election.
 const LOST_AFTER: Duration = Duration::from_secs(1);
@@ -124,12 +125,12 @@ impl Membership {
         let members = self.peers.named();
         let members = members.iter().map(|(id, node)| self.peers.current_addresses(*id, node).rpc);
         let mut called = BTreeSet::from([self.peers.me().rpc.clone(), String::new()]);
-        let mut next: BTreeSet<String> = self.peers.seeds().iter().cloned().chain(members).collect();
+        let mut next: BTreeSet<String> = self.peers.seeds().iter().cloned().chain(members).collect_tree();
         // Two rounds: the addresses that this node knows, then those that the responses list.
         for _ in 0..2 {
             next.retain(|address| called.insert(address.clone()));
             let answers = futures_util::future::join_all(next.iter().map(|address| self.call(address, announce))).await;
-            next = answers.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
+            next = answers.into_iter().collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect_tree();
         }
         Ok(())
     }

@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::address::Address;
+use crate::types::trees::CollectTree;
 
 /// All listeners except the first, by name.
 pub type Listeners = BTreeMap<String, Address>;
@@ -28,7 +29,7 @@ pub fn unpack(packed: &str) -> (String, Listeners) {
     let mut parts = packed.split(',');
     let host = parts.next().unwrap_or_default().to_owned();
     let other = |part: &str| Some((part.split_once("://")?.0.to_owned(), Address::parse(part).ok()?));
-    (host, parts.filter_map(other).collect())
+    (host, parts.filter_map(other).collect_tree())
 }
 
 #[cfg(test)]

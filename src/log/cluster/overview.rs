@@ -19,6 +19,7 @@ use crate::log::peers::{ANSWER_WITHIN, Progress, seen_by_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::segments::Segments;
 use crate::types::LogIndex;
+use crate::types::trees::CollectTree;
 
 /// How often the leader's status is polled, which Raft's metrics do not fully show. All connections may poll at once.
 pub(in crate::log) const LEADER_POLL: Duration = Duration::from_millis(20);
@@ -34,7 +35,7 @@ impl Membership {
         let leads = metrics.current_leader == Some(me);
         let alone = self.transfer.sequencer.is_alone();
         let progress = if leads { seen_by_leader(&metrics) } else { self.peers.progress(&metrics) };
-        let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+        let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
         let last = metrics.last_log_index;
         let mut members: Vec<MemberView> = metrics
             .membership_config
@@ -106,7 +107,7 @@ impl Membership {
 
 /// Returns the members for clients and operators, by ascending id. A node without a membership lists only itself.
 pub fn members(metrics: &RaftMetrics, progress: &Progress, book: &AddressOverrides, me: &Member) -> Vec<Member> {
-    let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+    let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
     let mut members: Vec<Member> = metrics
         .membership_config
         .nodes()

@@ -51,6 +51,7 @@ use super::raft::types::{RaftMetrics, StoredMembership};
 use super::sequencer::Raft;
 use crate::os::Instant;
 use crate::tls::PeerTransport;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Term};
 use addresses::AddressOverrides;
 use catch_up::CatchUp;
@@ -362,7 +363,7 @@ impl Peers {
 
     /// Returns the members in the newest membership entry, whether committed or not.
     pub fn named(&self) -> BTreeMap<u64, Node> {
-        self.membership(|it| it.nodes().map(|(id, node)| (*id, node.clone())).collect()).unwrap_or_default()
+        self.membership(|it| it.nodes().map(|(id, node)| (*id, node.clone())).collect_tree()).unwrap_or_default()
     }
 
     /// Returns a member's current addresses, including any override. Uses `known` if it is not a member.
@@ -385,7 +386,7 @@ impl Peers {
             nodes: effective
                 .nodes()
                 .map(|(id, node)| (*id, self.book.moved(*id, node).unwrap_or_else(|| node.clone()).rpc))
-                .collect(),
+                .collect_tree(),
         });
         let cluster = self.identity.cluster_id;
         let standing = match members {
@@ -435,11 +436,11 @@ pub fn seen_by_leader(metrics: &RaftMetrics) -> Progress {
     let index = |id: &super::raft::types::LogId| LogIndex(id.index());
     let replication = metrics.replication.iter().flatten();
     let matched: BTreeMap<u64, LogIndex> =
-        replication.filter_map(|(node, id)| Some((*node, index(id.as_ref()?)))).collect();
+        replication.filter_map(|(node, id)| Some((*node, index(id.as_ref()?)))).collect_tree();
     let heartbeats = metrics.heartbeat.iter().flatten();
     let heard_ms: BTreeMap<u64, u64> = heartbeats
         .filter_map(|(node, at)| Some((*node, u64::try_from(at.as_ref()?.elapsed().as_millis()).unwrap_or(u64::MAX))))
-        .collect();
+        .collect_tree();
     let heard = |node: &u64| heard_ms.get(node).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
     let last = metrics.last_log_index.unwrap_or(0);
     let close = |node: &u64| matched.get(node).is_some_and(|at| at.0.saturating_add(IN_SYNC_ENTRIES) >= last);

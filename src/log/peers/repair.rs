@@ -17,6 +17,7 @@ use crate::os::tasks::SpawnBoxed;
 use crate::os::{mpsc, spawn_blocking};
 use crate::segments::{RepairRequest, Replicas};
 use crate::types::checksum::crc32c;
+use crate::types::trees::CollectTree;
 
 /// How often the list of damaged segments is checked.
 const POLL: Duration = Duration::from_millis(if cfg!(test) { 20 } else { 250 });
@@ -112,7 +113,7 @@ impl Replicas for PeerReplicas {
     fn nodes(&self) -> Vec<u64> {
         let named = self.peers.named().into_iter();
         let mut addresses: BTreeMap<_, _> =
-            named.map(|(id, node)| (id, self.peers.current_addresses(id, &node).rpc)).collect();
+            named.map(|(id, node)| (id, self.peers.current_addresses(id, &node).rpc)).collect_tree();
         if let Some((node, address)) = self.informant.clone() {
             match self.members_known_to(node, address) {
                 Ok(members) => addresses.extend(members),

@@ -12,6 +12,7 @@ use crate::log::entry::{self, EntryError, Members, Node, Stored};
 use crate::os::Instant;
 use crate::state::command::{Entry, Outcome};
 use crate::traces::{Moment, RequestTrace};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Term};
 
 /// openraft's type configuration. It is written out because `declare_raft_types` takes no generic responder.
@@ -189,7 +190,7 @@ pub fn decode(index: LogIndex, term: Term, bytes: Bytes) -> Result<RaftEntry, En
 pub fn members_of(membership: &Membership) -> Members {
     Members {
         voters: membership.get_joint_config().clone(),
-        nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
+        nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect_tree(),
     }
 }
 

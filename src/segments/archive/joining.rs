@@ -9,6 +9,7 @@ use crate::segments::format::segment::Segment;
 use crate::segments::manifest::Manifest;
 use crate::state::archive::Tenure;
 use crate::types::TopicPartition;
+use crate::types::trees::CollectTree;
 
 impl Segments {
     /// Returns the segments of a partition whose files this node has, by base offset.
@@ -16,7 +17,7 @@ impl Segments {
         let Some(partition) = self.shared.table.read().get(&of).cloned() else { return BTreeMap::new() };
         let list = partition.files.lock();
         let local = list.segments.iter().filter(|segment| list.is_local(segment.base));
-        local.map(|segment| (segment.base, *segment)).collect()
+        local.map(|segment| (segment.base, *segment)).collect_tree()
     }
 
     /// Rewrites another node's manifest, so that it says which archived segments this node will have files of.

@@ -22,6 +22,7 @@ use crate::segments::format::offset_index::read_exact;
 use crate::segments::manifest::{Manifest, WriteError};
 use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
+use crate::types::trees::CollectTree;
 
 pub(super) const LINK: &str = "wal";
 pub(super) const LIST: &str = "refs";
@@ -65,7 +66,7 @@ pub(super) fn numbers(disk: &dyn Disk, dir: &Path) -> Result<BTreeSet<u64>, Segm
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         names => names.map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?,
     };
-    Ok(names.iter().filter_map(|name| name.file_stem()?.to_str()?.parse().ok()).collect())
+    Ok(names.iter().filter_map(|name| name.file_stem()?.to_str()?.parse().ok()).collect_tree())
 }
 
 /// Reads a list. A link that no checkpoint has needed yet has none.

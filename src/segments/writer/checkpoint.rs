@@ -9,6 +9,7 @@ use super::{Stop, Writer, error_of};
 use crate::segments::manifest::{self, is_no_space};
 use crate::segments::shared::transfers::Offer;
 use crate::segments::{Checkpoint, SegmentError};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Offset};
 
 impl Writer {
@@ -91,7 +92,11 @@ impl Writer {
                 end: Offset(end),
                 segments: list.live().to_vec(),
                 pending: list.pending.iter().copied().collect(),
-                archived: list.live().iter().filter_map(|it| Some((it.base, *list.archived.get(&it.base)?))).collect(),
+                archived: list
+                    .live()
+                    .iter()
+                    .filter_map(|it| Some((it.base, *list.archived.get(&it.base)?)))
+                    .collect_tree(),
                 aborted,
             };
             topics.last_mut().expect("just pushed").partitions.push(entry);

@@ -22,6 +22,7 @@ use crate::segments::shared::transfers::Offer;
 use crate::segments::transfer::receive;
 use crate::segments::writer::queue::InstallJob;
 use crate::segments::{Installed, SegmentError, manifest};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, TopicPartition};
 
 impl Writer {
@@ -50,7 +51,7 @@ impl Writer {
     /// Checks that every segment in the manifest was received, or exists here unchanged.
     fn check(&self, staged: &Staged) -> Result<(), SegmentError> {
         let logs = staged.files.iter().filter(|file| file.kind == Kind::Log);
-        let received: BTreeSet<_> = logs.map(|file| (file.of, file.name.base)).collect();
+        let received: BTreeSet<_> = logs.map(|file| (file.of, file.name.base)).collect_tree();
         for topic in &staged.manifest.topics {
             for entry in &topic.partitions {
                 let of = TopicPartition { topic: topic.id, partition: entry.partition };
@@ -70,7 +71,7 @@ impl Writer {
     }
 
     fn put_in_place(&mut self, staged: &Staged) -> Result<Installed, Stop> {
-        let named: BTreeMap<TopicPartition, (&str, &manifest::Partition)> = staged.partitions().collect();
+        let named: BTreeMap<TopicPartition, (&str, &manifest::Partition)> = staged.partitions().collect_tree();
         // Local files that stay must be durable before the manifest lists them. If the checkpoint has segments after
         // this node's active one, that segment becomes sealed. A restart does not check the CRCs of a sealed segment's
         // indexes, so they must be synced too.
@@ -83,7 +84,7 @@ impl Writer {
         let linked = self.files().linked.sync();
         linked.map_err(|error| Stop::Failed(format!("{}: {}", error.path.display(), error.source)))?;
         let gone: BTreeSet<_> =
-            self.partitions.keys().filter(|of| !named.contains_key(of)).map(|of| of.topic).collect();
+            self.partitions.keys().filter(|of| !named.contains_key(of)).map(|of| of.topic).collect_tree();
         let index = staged.checkpoint().applied.map_or(LogIndex(0), |(index, _)| index);
         for topic in gone {
             self.delete(topic, index)?;
@@ -220,8 +221,8 @@ impl Writer {
         };
         self.removals.keep(is_named);
         let topics = &staged.manifest.topics;
-        self.rolls = topics.iter().map(|topic| (topic.id, topic.roll)).collect();
-        self.bounds = partitions.iter().map(|(id, partition)| (*id, super::bounds_of(partition))).collect();
+        self.rolls = topics.iter().map(|topic| (topic.id, topic.roll)).collect_tree();
+        self.bounds = partitions.iter().map(|(id, partition)| (*id, super::bounds_of(partition))).collect_tree();
         self.compactions.begin_again(&partitions);
         self.partitions = partitions;
         self.count_aborted_rows();
@@ -237,7 +238,7 @@ impl Writer {
     /// Schedules the removal of a partition's segments that the new manifest does not list.
     fn note_leftovers(&mut self, id: TopicPartition, entry: &manifest::Partition) {
         let Some(partition) = self.partitions.get(&id) else { return };
-        let named: BTreeSet<SegmentName> = entry.local().map(Segment::name).collect();
+        let named: BTreeSet<SegmentName> = entry.local().map(Segment::name).collect_tree();
         let own: Vec<SegmentName> = partition.files.lock().segments.iter().map(Segment::name).collect();
         for name in own.into_iter().filter(|name| !named.contains(name)) {
             self.removals.note_leftovers(&self.shared, partition, name);

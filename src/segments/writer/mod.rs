@@ -30,6 +30,7 @@ use super::partition::{Partition, TailBatch};
 use super::shared::Shared;
 use crate::os::Instant;
 use crate::types::settings::TopicSettings;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, TopicId, TopicPartition};
 use compact::Compactions;
 use copies::Copies;
@@ -88,7 +89,7 @@ impl Writer {
         rolls: BTreeMap<TopicId, Roll>,
         partitions: BTreeMap<TopicPartition, Arc<Partition>>,
     ) -> Self {
-        let bounds = partitions.iter().map(|(id, partition)| (*id, bounds_of(partition))).collect();
+        let bounds = partitions.iter().map(|(id, partition)| (*id, bounds_of(partition))).collect_tree();
         let compactions = Compactions::of(&partitions);
         Self {
             shared,

@@ -21,6 +21,7 @@ use super::configs::RETENTION_PAUSED;
 use super::ordered::ordered;
 use super::topics::Topic;
 use super::{At, Machine};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 pub use change::{ArchiveChange, ArchiveEffect, BackupProgress, BundleId, Row, Tenure};
 
@@ -129,7 +130,7 @@ impl Archive {
     /// Returns the partition and end offset of each segment in these bundles, in that order.
     pub(crate) fn rows_in(&self, bundles: &BTreeSet<BundleId>) -> Vec<(TopicPartition, Offset)> {
         let in_use = bundles.iter().filter_map(|id| self.bundles.get(id)).filter(|bundle| bundle.retired.is_none());
-        let topics: BTreeSet<TopicId> = in_use.map(|bundle| bundle.topic).collect();
+        let topics: BTreeSet<TopicId> = in_use.map(|bundle| bundle.topic).collect_tree();
         topics
             .into_iter()
             .flat_map(|topic| self.rows_of(topic))
@@ -159,7 +160,7 @@ impl Archive {
 
     /// Returns the bundles that [`ArchiveChange::Restored`] would keep, with their lengths.
     pub(crate) fn kept_by_restore(&self, base: LogIndex, topics: &[TopicId]) -> Vec<(BundleId, u64)> {
-        let topics: BTreeSet<_> = topics.iter().collect();
+        let topics: BTreeSet<_> = topics.iter().collect_tree();
         let is_kept = |of: &Bundle| of.retired.is_none() && of.created <= base && topics.contains(&of.topic);
         self.bundles().filter(|(_, bundle)| is_kept(bundle)).map(|(id, bundle)| (id, bundle.len)).collect()
     }
@@ -279,7 +280,7 @@ impl Machine {
 
     fn apply_restored(&mut self, at: At, base: LogIndex, topics: &[TopicId], effects: &mut Effects) {
         let archive = Arc::make_mut(&mut self.archive);
-        let kept: std::collections::BTreeMap<_, _> = archive.kept_by_restore(base, topics).into_iter().collect();
+        let kept: std::collections::BTreeMap<_, _> = archive.kept_by_restore(base, topics).into_iter().collect_tree();
         let others: Vec<_> =
             archive.rows.iter().filter(|(_, id)| !kept.contains_key(id)).map(|(key, _)| *key).collect();
         archive.unarchive(at, &others, effects);

@@ -11,6 +11,7 @@ use super::Machine;
 use super::command::{ConfigChange, ConfigResource, Effects};
 use super::ordered::ordered;
 use crate::types::settings::{TopicDefaults, inherited};
+use crate::types::trees::CollectTree;
 
 /// The key that names the node in maintenance. It is stored with the broker settings because every build reads and
 /// checkpoints those. Clients can neither see nor change it as a setting.
@@ -74,7 +75,7 @@ impl Configs {
             let value = self.get(broker_name).or_else(|| self.get(&format!("{LEADER_DEFAULT}{name}")))?;
             Some((name.to_owned(), value.to_owned()))
         };
-        let defaults: BTreeMap<String, String> = inherited().filter_map(default).collect();
+        let defaults: BTreeMap<String, String> = inherited().filter_map(default).collect_tree();
         (!defaults.is_empty()).then(|| Arc::new(defaults))
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::{CopiedRecords, Link};
 use crate::state::command::{Appended, Effects, Outcome};
 use crate::state::{At, Machine};
+use crate::types::trees::CollectTree;
 use crate::types::{Offset, RecordBatch, TopicPartition};
 
 /// The largest gap that is stored. Each 2³¹ offsets take a filler and a segment.
@@ -47,7 +48,7 @@ impl Machine {
         let is_due = |(of, end): &&(TopicPartition, Offset)| {
             is_open(self, *of) && self.topics.partition(*of).is_some_and(|it| it.next_offset == *end)
         };
-        let mut ends: BTreeMap<TopicPartition, Offset> = copied.ends.iter().filter(is_due).copied().collect();
+        let mut ends: BTreeMap<TopicPartition, Offset> = copied.ends.iter().filter(is_due).copied().collect_tree();
         for batch in &copied.batches {
             let (to, records) = (batch.to, batch.view());
             let offsets = records.stored_offsets().filter(|_| ends.contains_key(&to) && !records.is_filler());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::state::configs::{Configs, LEADER_DEFAULT};
 use crate::types::acl::{Policy, USER_PREFIX, is_among};
+use crate::types::trees::CollectTree;
 
 /// Redpanda's properties that can be changed at run time. A list is stored with one item in each line.
 pub(crate) const PROPERTIES: [&str; 5] = [SUPERUSERS, LOGINS, MECHANISMS, AUTHORIZATION, ADMIN_LOGINS];
@@ -46,7 +47,7 @@ impl Rules {
     pub fn with<'a>(&self, value: impl Fn(&str) -> Option<&'a str>) -> Self {
         let flag = |name| value(name).map(|text| text == "true");
         let added = value(SUPERUSERS).unwrap_or_default().lines().map(|name| format!("{USER_PREFIX}{name}"));
-        let super_users: BTreeSet<String> = self.super_users.iter().cloned().chain(added).collect();
+        let super_users: BTreeSet<String> = self.super_users.iter().cloned().chain(added).collect_tree();
         let authorizes = flag(AUTHORIZATION).or(flag(LOGINS)) == Some(true);
         let policy = self.policy.as_deref().cloned().or(authorizes.then(Policy::default));
         Self {

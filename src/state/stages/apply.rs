@@ -7,6 +7,7 @@ use super::{ReplicatedStage, Run};
 use crate::state::At;
 use crate::state::command::{Batch, FeatureLevel, StagingMember, StampedStep, TxnStep};
 use crate::state::transactions::Transactions;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Refusal};
 
 impl Transactions {
@@ -67,7 +68,7 @@ impl Transactions {
         for newer in offsets.iter().filter(|_| !step.doomed) {
             stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);
         }
-        let stamps: BTreeSet<LogIndex> = stage.offsets.iter().map(|staged| staged.staged_at).collect();
+        let stamps: BTreeSet<LogIndex> = stage.offsets.iter().map(|staged| staged.staged_at).collect_tree();
         let partial = *partial && !step.doomed;
         if partial || !stamps.is_empty() {
             let details = Arc::make_mut(self.stages.extension.details.entry(id.clone()).or_default());

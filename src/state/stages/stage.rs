@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::At;
 use crate::state::command::{Batch, Chunks, GroupOffsets, OffsetWrite, StagedOffsets, TxnStep, chunks_crc};
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
 /// An open transaction that is stored in the log.
@@ -77,7 +78,8 @@ impl ReplicatedStage {
     }
 
     pub(super) fn replace_offsets(&mut self, group: &str, staged_at: LogIndex, offsets: &[OffsetWrite]) {
-        let newest: BTreeMap<TopicPartition, &OffsetWrite> = offsets.iter().map(|write| (write.of, write)).collect();
+        let newest: BTreeMap<TopicPartition, &OffsetWrite> =
+            offsets.iter().map(|write| (write.of, write)).collect_tree();
         for older in self.offsets.iter_mut().filter(|older| older.group == *group) {
             older.offsets.retain(|write| !newest.contains_key(&write.of));
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::Alphabet;
+use crate::types::trees::CollectTree;
 
 pub(super) const CODE_POINT_MAX: u32 = char::MAX as u32;
 
@@ -19,7 +20,7 @@ static UNICODE_CLASSES: LazyLock<BTreeMap<&str, Characters>> = LazyLock::new(|| 
     };
     let lines = include_str!("unicode_classes.txt").lines().filter(|line| !line.starts_with('#'));
     let classes = lines.filter_map(|line| line.split_once(' '));
-    classes.map(|(name, ranges)| (name, ranges.split(' ').map(range).collect())).collect()
+    classes.map(|(name, ranges)| (name, ranges.split(' ').map(range).collect())).collect_tree()
 });
 
 /// Every pair of characters that differ only in case, in both orders, sorted.

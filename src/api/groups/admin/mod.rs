@@ -32,6 +32,7 @@ use crate::api::connection::link;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response};
 use crate::state::group_offsets::GroupOffsetsTable;
+use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicPartition};
 
 /// First ListGroups version with states.
@@ -101,8 +102,8 @@ struct Filter {
 
 impl Filter {
     fn of(request: &ListGroupsRequest) -> Self {
-        let states = request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect();
-        Self { states, types: request.types_filter.iter().map(|of| of.to_lowercase()).collect() }
+        let states = request.states_filter.iter().map(|state| state.trim().to_lowercase()).collect_tree();
+        Self { states, types: request.types_filter.iter().map(|of| of.to_lowercase()).collect_tree() }
     }
 
     fn admits(&self, group_type: &str, state: &str) -> bool {
@@ -113,7 +114,7 @@ impl Filter {
 
 /// Lists the groups that the leader knows, then those that have only offsets left. Each part is sorted by id.
 fn listed(groups: Vec<ListedGroup>, offsets: &GroupOffsetsTable, filter: &Filter, version: i16) -> Vec<ListedOut> {
-    let known: BTreeSet<Arc<str>> = groups.iter().map(|group| Arc::clone(&group.id)).collect();
+    let known: BTreeSet<Arc<str>> = groups.iter().map(|group| Arc::clone(&group.id)).collect_tree();
     let out = |id: &str, group_type: &str, state: &str, protocol_type: &str| {
         ListedOut::default()
             .with_group_id(GroupId(wire(id)))

@@ -35,6 +35,7 @@ use crate::log::Log;
 use crate::state::Machine;
 use crate::state::topics::Topics;
 use crate::types::pattern::PatternError;
+use crate::types::trees::CollectTree;
 use crate::types::{TopicId, TopicPartition};
 
 /// First ConsumerGroupHeartbeat version whose clients choose their member ids.
@@ -161,7 +162,7 @@ fn to_leader_request(
             let id = TopicId(topic.topic_id.into_bytes());
             topic.partitions.iter().map(move |partition| TopicPartition { topic: id, partition: *partition })
         });
-        of_topic.collect()
+        of_topic.collect_tree()
     });
     let names = request.subscribed_topic_names.as_ref();
     let fresh = || Arc::from(Uuid::new_v4().to_string());
@@ -172,7 +173,7 @@ fn to_leader_request(
         instance_id: request.instance_id.as_deref().map(arc),
         rack_id: request.rack_id.as_deref().map(arc),
         rebalance_timeout_ms: Some(request.rebalance_timeout_ms).filter(|timeout_ms| *timeout_ms != UNCHANGED),
-        topics: names.map(|names| names.iter().map(|name| arc(name)).collect::<BTreeSet<_>>()),
+        topics: names.map(|names| names.iter().map(|name| arc(name)).collect_tree::<BTreeSet<_>>()),
         pattern,
         assignor,
         owned,

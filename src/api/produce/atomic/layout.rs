@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use crate::types::PartitionId;
 use crate::types::atomic::WireRecord;
 use crate::types::records::partitioner::partition_of;
+use crate::types::trees::CollectTree;
 
 /// The records for one partition.
 pub(super) struct Grouped {
@@ -33,7 +34,7 @@ impl Layout {
     /// Chooses the partitions. `counts` has those of each of [`topics`], and `seed` stands in for a missing key.
     /// Returns `None` if the counts are those of another request.
     pub fn of(records: &[WireRecord<'_>], counts: &[PartitionId], seed: [u8; 16]) -> Option<Self> {
-        let topics: BTreeMap<&str, usize> = topics(records).into_iter().map(|(_, name)| name).zip(0..).collect();
+        let topics: BTreeMap<&str, usize> = topics(records).into_iter().map(|(_, name)| name).zip(0..).collect_tree();
         let (mut batches, mut known) = (Vec::<Grouped>::new(), BTreeMap::new());
         for (at, record) in records.iter().enumerate() {
             let topic = topics[&*record.topic];

@@ -10,6 +10,7 @@ use kafka_protocol::error::ResponseError as E;
 use parking_lot::Mutex;
 
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 
 /// The longest file name on common file systems. It also applies where more would fit, since other nodes store the same
 /// folders and may have other file systems.
@@ -90,7 +91,7 @@ impl NewFolders {
         }
         let existing = self.existing.get_or_insert_with(|| {
             self.folders.proposed.lock().retain(|_, name| name.strong_count() > 0);
-            machine.topics().iter().map(|topic| (topic.name.to_ascii_lowercase(), topic.name.clone())).collect()
+            machine.topics().iter().map(|topic| (topic.name.to_ascii_lowercase(), topic.name.clone())).collect_tree()
         });
         let key = topic.to_ascii_lowercase();
         let mut proposed = self.folders.proposed.lock();

@@ -43,6 +43,7 @@ use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::pattern::{Alphabet, whole_match};
 use crate::types::records::aborted::LOGGED_REASON_TAG;
+use crate::types::trees::CollectTree;
 use crate::types::{TopicId, TopicPartition};
 
 /// The names of Kafka's `TransactionState`, each with the matching phase if there is one.
@@ -113,8 +114,8 @@ fn listed(
             return ListTransactionsResponse::default().with_error_code(code);
         }
     };
-    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| find_state(name)?.1).collect();
-    let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
+    let phases: BTreeSet<Phase> = request.state_filters.iter().filter_map(|name| find_state(name)?.1).collect_tree();
+    let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect_tree();
     let (now_ms, longer_ms) = (wall_clock_ms(), if version >= 1 { request.duration_filter } else { -1 });
     let wanted = all.into_iter().flat_map(ListedTransactions::iter).filter(|(id, status)| {
         (producers.is_empty() || producers.contains(&status.producer.producer_id))
@@ -235,7 +236,7 @@ fn written(api: &Api, request: DescribeProducersRequest) -> DescribeProducersRes
     }
     let (located, all, open) =
         api.log.read(|machine| (located(&requested, machine), machine.producers().clone(), machine.open().clone()));
-    let mut found = by_partition(&all, &open, located.values().copied().collect());
+    let mut found = by_partition(&all, &open, located.values().copied().collect_tree());
     let leads = match role {
         PartitionRole::Leads(epoch) if api.cluster.leased() == Some(epoch) => true,
         PartitionRole::Follows(_) => false,
@@ -269,7 +270,7 @@ fn located(
         let of = |partition| ((name.clone(), partition), TopicPartition { topic: topic.id, partition });
         Some(located.map(of).collect::<Vec<_>>())
     };
-    requested.iter().filter_map(of_topic).flatten().collect()
+    requested.iter().filter_map(of_topic).flatten().collect_tree()
 }
 
 /// Collects the producers of the `wanted` partitions in a single pass over all producers.

@@ -15,6 +15,7 @@ use crate::config::security::http::SERVICES;
 use crate::config::settings::Settings;
 use crate::config::{Choices, ConfigError, SettingValue, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
+use crate::types::trees::CollectTree;
 
 /// Parts of names that decide which data is kept.
 const ABOUT_DATA: [&str; 6] = ["retention", "cleanup", "compact", "tombstone", "delete", "segment"];
@@ -63,7 +64,7 @@ pub(in crate::cli) fn translate(properties: &Properties, flags: &Choices, findin
             to.findings.warn(&given, "it replaces the value that another property gives this setting");
         }
     }
-    choices.set = to.set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect();
+    choices.set = to.set.into_iter().map(|(key, value)| (key, SettingValue::Text(value))).collect_tree();
     choices
 }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{Translation, is_off};
 use crate::cli::redpanda::properties::{items, text, unsupported};
 use crate::config::security::UNNAMED;
+use crate::types::trees::CollectTree;
 
 /// Makes every client anonymous, whatever its certificate says.
 const NO_IDENTITY: &str = r"RULE:(?s)\A.*\z/ANONYMOUS/";
@@ -111,7 +112,7 @@ impl Translation<'_> {
         let endpoints = items(self.from.get("kafka_api").cloned().unwrap_or_default());
         let of =
             |endpoint: &Value| (listener_name(&endpoint["name"]), (false, text(&endpoint["authentication_method"])));
-        let mut listeners: BTreeMap<String, (bool, String)> = endpoints.iter().map(of).collect();
+        let mut listeners: BTreeMap<String, (bool, String)> = endpoints.iter().map(of).collect_tree();
         if !endpoints.iter().all(Value::is_object) {
             self.findings.problems.push(unsupported("kafka_api"));
         }

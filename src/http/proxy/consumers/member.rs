@@ -20,6 +20,7 @@ use crate::http::proxy::cursor::Cursor;
 use crate::http::proxy::errors::{bad_parameter, of_kafka, settled};
 use crate::http::reply::Failure;
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 /// The first version in which a member chooses its id, so that a repeated join adds no second member.
 const VERSION: i16 = 1;
@@ -279,7 +280,7 @@ impl Member {
             Position::At(offset) => Some((place, (offset, StrBytes::default()))),
             Position::Committed | Position::Reset => None,
         };
-        let offsets = given.unwrap_or_else(|| self.named().into_iter().filter_map(position).collect());
+        let offsets = given.unwrap_or_else(|| self.named().into_iter().filter_map(position).collect_tree());
         if offsets.is_empty() {
             return Ok(());
         }

@@ -32,6 +32,7 @@ use crate::leader::groups::timers::Timer;
 use crate::leader::groups::{Context, Groups};
 use crate::leader::request::{Caller, Client, JoinGroup, Joined, MemberRef, Response, SyncGroup, Synced, Token};
 use crate::state::Machine;
+use crate::types::trees::CollectTree;
 use crate::types::{Now, Refusal, TopicPartition};
 
 impl Groups {
@@ -157,18 +158,18 @@ fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<Consume
         };
         // A client-side assignor may have given a partition to two members.
         let assigned = partitions(machine, &named).into_iter().filter(|of| !upgraded.owners.contains_key(of));
-        let assigned: BTreeMap<TopicPartition, i32> = assigned.map(|of| (of, epoch)).collect();
+        let assigned: BTreeMap<TopicPartition, i32> = assigned.map(|of| (of, epoch)).collect_tree();
         let as_consumer = Member::new(Arc::clone(&member.id), member.instance_id.clone(), member.client.clone());
         let session_timeout_ms = member.session_timeout_ms;
         upgraded.insert(
             machine,
             Member {
                 rebalance_timeout_ms: member.rebalance_timeout_ms,
-                topics: subscription.topics.iter().map(|name| Arc::from(name.as_str())).collect(),
+                topics: subscription.topics.iter().map(|name| Arc::from(name.as_str())).collect_tree(),
                 classic: Some(Classic { session_timeout_ms, protocols: member.protocols.clone() }),
                 epoch: group.generation,
                 previous_epoch: group.generation,
-                target: assigned.keys().copied().collect(),
+                target: assigned.keys().copied().collect_tree(),
                 assigned,
                 ..as_consumer
             },
@@ -183,7 +184,7 @@ fn partitions(machine: &Machine, named: &BTreeSet<(String, i32)>) -> BTreeSet<To
     named
         .iter()
         .filter_map(|(name, partition)| Some(TopicPartition { topic: id(name)?, partition: *partition }))
-        .collect()
+        .collect_tree()
 }
 
 impl ConsumerGroup {
@@ -244,7 +245,7 @@ fn join(
         member.assignor = None;
         member.classic = Some(Classic { session_timeout_ms, protocols });
     }
-    let topics = topics.into_iter().map(Arc::from).collect();
+    let topics = topics.into_iter().map(Arc::from).collect_tree();
     let changed = group.subscribe(machine, &member_id, Some(topics), Some(None));
     advance(group, machine, &member_id, changed, Some(&partitions(machine, &owned)), cx);
     group.update_bytes();

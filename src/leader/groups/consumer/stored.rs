@@ -16,6 +16,7 @@ use crate::leader::groups::stored_member::{loaded_protocols, stored_client, stor
 use crate::leader::groups::timers::Timer;
 use crate::state::Machine;
 use crate::state::groups::{ClassicMember, ConsumerMember, GroupHeader, GroupMember, Opaque, StoredGroup};
+use crate::types::trees::CollectTree;
 use crate::types::{ConnectionId, Now, TopicPartition};
 
 /// The patterns compiled during one load, by text. `None` if this build cannot compile it.
@@ -129,16 +130,16 @@ impl Member {
             rack_id: consumer.rack_id.clone(),
             client: stored_client(stored),
             rebalance_timeout_ms: stored.rebalance_timeout_ms,
-            topics: consumer.topics.iter().cloned().collect(),
+            topics: consumer.topics.iter().cloned().collect_tree(),
             pattern,
             assignor: consumer.assignor.as_deref().and_then(Assignor::named),
             classic,
             epoch: consumer.epoch,
             previous_epoch: consumer.previous_epoch,
             state: consumer.state,
-            assigned: consumer.assigned.iter().copied().collect(),
-            revoking: consumer.revoking.iter().copied().collect(),
-            target: consumer.assigned.iter().map(|(of, _)| *of).collect(),
+            assigned: consumer.assigned.iter().copied().collect_tree(),
+            revoking: consumer.revoking.iter().copied().collect_tree(),
+            target: consumer.assigned.iter().map(|(of, _)| *of).collect_tree(),
         })
     }
 }

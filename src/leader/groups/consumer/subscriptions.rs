@@ -14,6 +14,7 @@ use crate::state::security::Who;
 use crate::types::TopicId;
 use crate::types::acl::Operation::Describe;
 use crate::types::acl::{Policy, ResourceType};
+use crate::types::trees::CollectTree;
 
 impl Groups {
     /// Records that topics were created, grown or deleted. `made` has the names of those that exist. Each group
@@ -59,7 +60,7 @@ impl Subscriptions {
         let Some(pattern) = pattern else { return };
         let followed = self.patterns.entry(Arc::clone(&pattern.text)).or_insert_with(|| {
             let names = machine.topics().iter().map(|topic| topic.name.as_str());
-            let topics = names.filter(|name| pattern.regex.is_match(name)).map(Arc::from).collect();
+            let topics = names.filter(|name| pattern.regex.is_match(name)).map(Arc::from).collect_tree();
             Followed { pattern: pattern.clone(), members: 0, topics }
         });
         followed.members += 1;
@@ -101,7 +102,7 @@ impl Subscriptions {
         let matching = self.patterns.values().flat_map(|followed| &followed.topics);
         let topics = self.names.keys().chain(matching).filter_map(|name| machine.topics().named(name));
         let topics =
-            topics.map(|topic| (topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))).collect();
+            topics.map(|topic| (topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))).collect_tree();
         let before = std::mem::replace(&mut self.topics, topics);
         before != self.topics
     }
@@ -138,7 +139,7 @@ impl Subscriptions {
         let matching = followed.into_iter().flat_map(|followed| &followed.topics).filter(is_visible);
         let names = member.topics.iter().chain(matching);
         let ids = names.filter_map(|name| Some(machine.topics().named(name)?.id));
-        ids.filter(|id| self.topics.contains_key(id)).collect()
+        ids.filter(|id| self.topics.contains_key(id)).collect_tree()
     }
 
     /// Returns the memory usage of the patterns.

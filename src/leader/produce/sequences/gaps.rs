@@ -13,6 +13,7 @@ use crate::state::Machine;
 use crate::state::command::Gap;
 use crate::state::producers::{PartitionProducer, SEQUENCE_WINDOW, sequences_between};
 use crate::types::record_batch::sequence_plus;
+use crate::types::trees::CollectTree;
 use crate::types::{RecordBatch, Refusal, Term, TopicPartition};
 
 /// A range of dropped sequences that follows the written ones.
@@ -173,7 +174,7 @@ impl Admission {
             };
             overlay.pending.iter().filter(move |pending| pending.ticket == ticket).filter(passes)
         });
-        behind.map(|pending| pending.slot).collect()
+        behind.map(|pending| pending.slot).collect_tree()
     }
 
     /// Forgets the gaps of producers without replicated state in the partition. Any sequence is accepted from those,

@@ -77,7 +77,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
 use super::super::request::*;
-use super::super::{Action, Leader, LeaderSettings, StagingSettings, StagingStats, Ticket};
+use super::super::transactions::placement::StagingStats;
+use super::super::{Action, Leader, LeaderSettings, StagingSettings, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Appended, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};

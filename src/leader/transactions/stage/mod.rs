@@ -17,6 +17,7 @@ use crate::leader::request::{MemberRef, Response, Token};
 use crate::state::Machine;
 use crate::state::command::{Batch, OffsetWrite, StagedOffsets, TxnCommit, TxnFence};
 use crate::types::keys::KeySet;
+use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
 pub(in crate::leader) use partition::Inserted;
 use partition::StagedPartition;
@@ -276,7 +277,7 @@ impl Stage {
 
     /// Returns its partitions, added either by AddPartitionsToTxn or implicitly by a Produce (KIP-890).
     pub fn partitions(&self) -> BTreeSet<TopicPartition> {
-        self.added_partitions.iter().chain(self.partitions.keys()).copied().collect()
+        self.added_partitions.iter().chain(self.partitions.keys()).copied().collect_tree()
     }
 
     /// Records the group of an AddOffsetsToTxn, unless the stage is aborted.

@@ -8,6 +8,7 @@ use super::format::HEADER_BYTES;
 use super::keys::{BASE_DATA, BASES, BaseId, BaseKey, LOG, LogFolder, LogKey};
 use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError, Tally};
+use crate::types::trees::CollectTree;
 
 /// Folders that are listed at the same time.
 pub(super) const LISTINGS_IN_FLIGHT: usize = 8;
@@ -130,7 +131,7 @@ pub(super) async fn with_blocks(store: &Store, bases: &[BaseKey]) -> Result<(Vec
     let parse = |key: &str| BaseId::parse(key.strip_prefix(BASE_DATA)?.strip_prefix('/')?);
     let tally = Tally::new(bases.iter().map(|base| (base.id, base.bytes)), parse);
     let tally = store.fold(BASE_DATA, tally, Tally::add).await?;
-    let incomplete: BTreeSet<_> = tally.incomplete().collect();
+    let incomplete: BTreeSet<_> = tally.incomplete().collect_tree();
     Ok((bases.iter().filter(|base| !incomplete.contains(&base.id)).copied().collect(), tally.listed))
 }
 

@@ -12,6 +12,7 @@ use super::format;
 use super::keys::{BaseKey, LogFolder};
 use crate::state::archive::Tenure;
 use crate::store::{Store, StoreError};
+use crate::types::trees::CollectTree;
 
 /// What one tenure wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl Outline {
     pub async fn read(store: &Store) -> Result<Self, StoreError> {
         // The log is listed second, so that on a running cluster it has reached the newest base.
         let (bases, folders) = (catalog::bases(store).await?, catalog::log_folders(store).await?);
-        let last: BTreeMap<Tenure, LogFolder> = folders.iter().map(|folder| (folder.tenure, *folder)).collect();
+        let last: BTreeMap<Tenure, LogFolder> = folders.iter().map(|folder| (folder.tenure, *folder)).collect_tree();
         let end_of = |folder: LogFolder| async move {
             let objects = catalog::objects_in(store, folder).await?;
             let (tenure, last_ms) = (folder.tenure, objects.iter().map(|it| it.key.latest_ms).max().unwrap_or(0));

@@ -16,6 +16,7 @@ use crate::log::cluster::identity::{self, IdentityError};
 use crate::log::cluster::membership::{Changed, MembershipError};
 use crate::log::peers::message::{Answer, PeerRequest};
 use crate::tls::PeerTransport;
+use crate::types::trees::CollectTree;
 
 const FILE: &str = "joining";
 /// How long the leader may take: it calls back, waits for other changes, and commits an entry.
@@ -65,7 +66,7 @@ impl Seeker<'_> {
         cluster_id: [u8; 16],
         answers: &Answers,
     ) -> (Verdict, u64) {
-        let members: BTreeMap<u64, &str> = formed(answers).map(|(address, id, ..)| (id, address)).collect();
+        let members: BTreeMap<u64, &str> = formed(answers).map(|(address, id, ..)| (id, address)).collect_tree();
         let request = PeerRequest::Join(self.me.clone());
         let ask = |address| self.call(transport, address, Some(cluster_id), &request, JOINED_WITHIN);
         let responses = futures_util::future::join_all(members.values().copied().map(ask)).await;

@@ -34,6 +34,7 @@ use crate::log::peers::{ANSWER_WITHIN, Peers, frame, link};
 use crate::os::Instant;
 use crate::os::net::TcpListener;
 use crate::tls::PeerTransport;
+use crate::types::trees::CollectTree;
 use seed_server::SeedServer;
 
 mod joining;
@@ -231,7 +232,7 @@ impl Seeker<'_> {
         let seeds = futures_util::future::join_all(self.seeds.iter().cloned().map(ask)).await;
         let mut all: (Vec<_>, Vec<bool>) = seeds.into_iter().unzip();
         let mut more: BTreeSet<String> =
-            formed(&all.0).flat_map(|(.., members)| members.nodes.values()).cloned().collect();
+            formed(&all.0).flat_map(|(.., members)| members.nodes.values()).cloned().collect_tree();
         more.retain(|address| !self.seeds.contains(address));
         all.extend(futures_util::future::join_all(more.into_iter().map(ask)).await);
         (all.0, all.1.contains(&true))

@@ -31,6 +31,7 @@ use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
 use crate::log::raft::types::{RaftMetrics, TypeConfig};
 use crate::log::sequencer::Raft;
 use crate::os::Instant;
+use crate::types::trees::CollectTree;
 
 mod admission;
 mod discovery;
@@ -205,7 +206,7 @@ impl Membership {
     /// Returns the change that removes a node, or None if it is not a member.
     fn removal(&self, id: u64) -> Result<Option<Removal>, MembershipError> {
         let (node, voters, close) = self.metrics(|metrics| {
-            let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+            let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
             let node = metrics.membership_config.membership().get_node(&id).cloned();
             (node, voters, seen_by_leader(metrics).in_sync)
         });
@@ -332,7 +333,7 @@ impl Membership {
         let me = self.me();
         let (others, known): (BTreeMap<u64, Node>, _) = self.metrics(|metrics| {
             let members = &metrics.membership_config;
-            let others = members.nodes().map(|(id, node)| (*id, node.clone())).collect();
+            let others = members.nodes().map(|(id, node)| (*id, node.clone())).collect_tree();
             (others, members.log_id().as_ref().map(message::id_of))
         });
         for (id, node) in others.into_iter().filter(|(id, _)| *id != me) {
@@ -370,8 +371,8 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
         let heard = progress.heard_ms.get(id).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
         close && heard
     };
-    let ready: BTreeSet<u64> = effective.membership().learner_ids().filter(ready).collect();
-    let voters = effective.voter_ids().collect::<BTreeSet<_>>().len() + ready.len();
+    let ready: BTreeSet<u64> = effective.membership().learner_ids().filter(ready).collect_tree();
+    let voters = effective.voter_ids().collect_tree::<BTreeSet<_>>().len() + ready.len();
     let majority = progress.in_sync.len() + ready.len() > voters / 2;
     (!ready.is_empty() && majority).then_some(ChangeMembers::AddVoterIds(ready))
 }

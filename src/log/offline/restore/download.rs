@@ -16,6 +16,7 @@ use crate::state::archive::BundleId;
 use crate::state::command::FeatureLevel;
 use crate::store::{BundleReader, BundleWriter, StoreError};
 use crate::types::TopicId;
+use crate::types::trees::CollectTree;
 
 /// A bundle that is read from front to back.
 struct Source {
@@ -56,7 +57,7 @@ impl Job<'_> {
             let (name, len) = bundle.map_or_else(|| (key.id.key(), key.bytes), |(id, len)| (id.key(), len));
             self.write_files((name, len), files, (&mut done, total))?;
         }
-        let folders: BTreeSet<&Path> = sources.values().flatten().filter_map(|(path, _)| path.parent()).collect();
+        let folders: BTreeSet<&Path> = sources.values().flatten().filter_map(|(path, _)| path.parent()).collect_tree();
         for folder in folders {
             self.disk.sync_dir(folder).map_err(io_error(folder))?;
         }

@@ -7,11 +7,12 @@ use super::Plan;
 use crate::disk::Disk;
 use crate::segments::SegmentError;
 use crate::segments::error::io_error;
+use crate::types::trees::CollectTree;
 
 /// Removes everything in `incoming/` except the marker and the planned files.
 pub(super) fn clean(disk: &dyn Disk, dir: &Path, plans: &[Plan], marker: &Path) -> Result<(), SegmentError> {
-    let wanted: BTreeSet<&Path> = plans.iter().map(|plan| plan.path.as_path()).collect();
-    let folders: BTreeSet<&Path> = wanted.iter().filter_map(|path| path.parent()).collect();
+    let wanted: BTreeSet<&Path> = plans.iter().map(|plan| plan.path.as_path()).collect_tree();
+    let folders: BTreeSet<&Path> = wanted.iter().filter_map(|path| path.parent()).collect_tree();
     for name in disk.list(dir).map_err(io_error(dir))? {
         let path = dir.join(name);
         if path == marker {

@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 use super::Subscriber;
+use crate::types::trees::CollectTree;
 use crate::types::{TopicId, TopicPartition};
 
 /// The most passes over all topics. The first makes nearly all the moves.
@@ -28,7 +29,7 @@ pub(super) fn assign_alike(
     }
     let read = |topic: &TopicId| subscribers[0].topics.contains(topic);
     let all = topics.iter().filter(|(topic, _)| read(topic)).flat_map(|(topic, count)| partitions_of(*topic, *count));
-    let mut free: BTreeSet<TopicPartition> = all.collect();
+    let mut free: BTreeSet<TopicPartition> = all.collect_tree();
     let (least, mut extra) = (free.len() / subscribers.len(), free.len() % subscribers.len());
     // Each member keeps its partitions, up to its share. Those above the minimum share get the remainder first.
     let mut assigned: Vec<BTreeSet<TopicPartition>> = Vec::with_capacity(subscribers.len());
@@ -37,7 +38,7 @@ pub(super) fn assign_alike(
         let takes_extra = had > least && extra > 0;
         extra -= usize::from(takes_extra);
         let kept = subscriber.had.iter().filter(|of| free.contains(of)).take(least + usize::from(takes_extra));
-        let kept: BTreeSet<TopicPartition> = kept.copied().collect();
+        let kept: BTreeSet<TopicPartition> = kept.copied().collect_tree();
         for of in &kept {
             free.remove(of);
         }
@@ -63,7 +64,7 @@ struct Balance {
 /// Assigns partitions to members with different subscriptions.
 pub(super) fn assign(subscribers: &[Subscriber<'_>], topics: &BTreeMap<TopicId, i32>) -> Vec<BTreeSet<TopicPartition>> {
     let places = |partitions: &i32| vec![None; usize::try_from(*partitions).unwrap_or(0)];
-    let owners = topics.iter().map(|(topic, partitions)| (*topic, places(partitions))).collect();
+    let owners = topics.iter().map(|(topic, partitions)| (*topic, places(partitions))).collect_tree();
     let mut balance = Balance { owners, loads: vec![0; subscribers.len()] };
     let mut readers: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
     for (at, subscriber) in subscribers.iter().enumerate() {
@@ -115,7 +116,7 @@ impl Balance {
     fn even_out(&mut self, topic: &TopicId, readers: &[usize]) -> bool {
         let Some(places) = self.owners.get_mut(topic) else { return false };
         let loads = &mut self.loads;
-        let mut by_load: BTreeSet<(usize, usize)> = readers.iter().map(|at| (loads[*at], *at)).collect();
+        let mut by_load: BTreeSet<(usize, usize)> = readers.iter().map(|at| (loads[*at], *at)).collect_tree();
         let is_even = match (by_load.first(), by_load.last()) {
             (Some((least, _)), Some((most, _))) => most - least <= 1,
             _ => true,
@@ -130,7 +131,7 @@ impl Balance {
             }
         }
         // The members that own a partition of this topic.
-        let mut donors: BTreeSet<(usize, usize)> = held.keys().map(|at| (loads[*at], *at)).collect();
+        let mut donors: BTreeSet<(usize, usize)> = held.keys().map(|at| (loads[*at], *at)).collect_tree();
         let mut moved = false;
         while let (Some((most, from)), Some((least, to))) = (donors.pop_last(), by_load.first().copied())
             && most > least + 1
