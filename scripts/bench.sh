@@ -9,7 +9,6 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 cd "$ROOT"
-export PYTHONPATH=$ROOT/scripts/lib
 need python3 "apt-get install python3 python3-venv"
 case ${1:-} in -h | --help) exec python3 -B scripts/bench/main.py --help ;; esac
 need cargo "the Rust toolchain (README.md)"

@@ -4,4 +4,4 @@
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 python=$(venv_of "$ROOT/scripts/test")
-PYTHONPATH=$ROOT/scripts/lib PYTHONDONTWRITEBYTECODE=1 exec "$python" -u -m harness "$@"
+PYTHONDONTWRITEBYTECODE=1 exec "$python" -u -m harness "$@"

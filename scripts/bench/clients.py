@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from harness.measuring import ticks
 from servers import Katomic, Server
 
 # The errors that follow the Java client's EndTxn race: see compat-tests/java/kafka-clients/findings.md.
@@ -35,10 +36,7 @@ class Sample:
 
     @staticmethod
     def of(server: Server) -> "Sample":
-        with open("/proc/stat") as stat:
-            # The eighth counter is the stolen time: proc_stat(5).
-            ticks = [int(word) for word in stat.readline().split()[1:9]]
-        return Sample(time.monotonic(), server.cpu_seconds(), ticks)
+        return Sample(time.monotonic(), server.cpu_seconds(), ticks())
 
 
 def follow(lines: Iterable[str], server: Server) -> Run:

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from clients import EMPTY, Run
+from harness.measuring import STOLEN_MAX
 from servers import Server
 
-STOLEN_MAX = 0.1
 # A row may drop this many turns for each round that it needs.
 DROPS_PER_ROUND = 8
 # A turn in which no operation ends is repeated for twice as long, until it has lasted this many seconds.

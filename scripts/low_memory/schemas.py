@@ -2,11 +2,12 @@
 
 import http.client
 import json
-import re
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+
+from harness.processes import memory_mib
 
 INVALID, TOO_LARGE, BUSY = 42201, 42209, 50003
 CLIENTS = 32
@@ -65,9 +66,7 @@ def check(node: Path) -> str:
         assert set(codes) <= {expected, BUSY}, f"{name}: {codes}"
         print(f"{name}: refused in {seconds:.2f} s; {codes.count(BUSY)} of {CLIENTS} at once must retry", flush=True)
     assert register(address, valid) == 0, "a valid schema is refused afterwards"
-    status = Path("/proc", (node / "pid").read_text().strip(), "status").read_text()
-    peak_kib = int(re.findall(r"VmHWM:\s*(\d+)", status)[0])
-    return f"the node took at most {peak_kib >> 10} MiB"
+    return f"the node took at most {memory_mib(int((node / 'pid').read_text()), 'VmHWM'):.0f} MiB"
 
 
 if __name__ == "__main__":

@@ -10,4 +10,4 @@ need ip "apt-get install iproute2"
 python=$(python_venv)
 namespaces=(--net --pid --kill-child --mount-proc)
 [ "$(id -u)" = 0 ] || namespaces+=(--map-root-user)
-PYTHONPATH=$ROOT/scripts/lib exec unshare "${namespaces[@]}" "$python" -B "$ROOT/scripts/release/example.py" "$@"
+exec unshare "${namespaces[@]}" "$python" -B "$ROOT/scripts/release/example.py" "$@"

@@ -2,7 +2,7 @@
 
     python scripts/samples/write.py PROGRAM src/log/tests/samples/RELEASE
 
-Needs confluent-kafka (compat-tests/python/requirements.txt). Samples of a release are written once and never changed.
+Needs confluent-kafka, and scripts/lib on PYTHONPATH. Samples of a release are written once and never changed.
 The loopback ports are fixed, because membership entries store them.
 """
 
@@ -24,6 +24,7 @@ from typing import Any
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
+from harness import until
 
 HOST = "127.0.0.1"
 KAFKA, ADVERTISED_RPC, RPC, ADMIN = range(4)
@@ -43,13 +44,7 @@ def admin(node: int, path: str, method: str = "GET", body: bytes | None = None) 
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        with suppress(OSError):
-            if condition():
-                return
-        time.sleep(0.1)
-    sys.exit(f"timed out waiting for {what}")
+    until(what, condition, ignore=(OSError,))
 
 
 @contextmanager

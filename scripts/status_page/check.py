@@ -3,14 +3,16 @@
 usage: check.py CLUSTER_DIR PICTURES_DIR BOOTSTRAP ADMIN1 ADMIN2 ADMIN3
 """
 
-import subprocess
 import sys
-import time
+from functools import partial
 from pathlib import Path
 
-from browser import WAIT_SECONDS, Browser, Failure
+from browser import WAIT_SECONDS, Browser
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from harness import ROOT, Failure, run, until
+from playwright.sync_api import sync_playwright
+
 from link import check_link
 
 MARKUP = '<img src=x onerror="alert(1)">'
@@ -44,9 +46,7 @@ def fill(bootstrap: str) -> list[object]:
     producer.flush(WAIT_SECONDS)
     member = Consumer(common | {"group.id": "billing", "client.id": MARKUP, "enable.auto.commit": False})
     member.subscribe(["orders"])
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not member.assignment() and time.monotonic() < deadline:
-        member.poll(0.1)
+    until("the member has partitions", lambda: member.poll(0) or member.assignment())
     biller, stuck = (Producer(common | {"transactional.id": name}) for name in ("biller-1", MARKUP))
     for transactional in (stuck, biller):
         transactional.init_transactions(WAIT_SECONDS)
@@ -106,13 +106,9 @@ def check_navigation(page: Browser, pictures: Path) -> None:
 
 def main() -> None:
     directory, pictures, bootstrap, admins = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4:]
-
-    def cluster(*arguments: str) -> str:
-        script = Path(__file__).parent.parent / "cluster.sh"
-        return subprocess.check_output([script, "--dir", directory, *arguments], text=True)
-
-    page = Browser(directory)
-    try:
+    cluster = partial(run, ROOT / "scripts/cluster.sh", "--dir", directory)
+    with sync_playwright() as playwright:
+        page = Browser(playwright)
         _clients = fill(bootstrap)
         leader = int(cluster("leader"))
         first, last = leader % 3 + 1, (leader + 1) % 3 + 1
@@ -132,11 +128,6 @@ def main() -> None:
         cluster("kill", str(last))
         page.expect("This node cannot be asked", "Out of date")
         page.picture(pictures / "unreachable.png")
-    except Failure as failure:
-        print(f"status page: FAIL {failure}")
-        sys.exit(1)
-    finally:
-        page.close()
 
 
 if __name__ == "__main__":

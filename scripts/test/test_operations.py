@@ -42,6 +42,7 @@ def test_script(line, binary, size):
 
 @mark.stage("bench-quick", flags=("", "--only floor,atomic,recovery"))
 @mark.full
+@mark.alone
 @mark.profile("release")
 @mark.needs("java", "go", "make")
 def test_every_stage_of_the_benchmark_gives_figures(binary, size):

@@ -16,6 +16,7 @@ from typing import Any, NoReturn
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
+from harness import Failure, until
 from measure import TOPIC, at_work, cluster
 from schema_ids import SchemaIds
 from upgrade import compared
@@ -38,13 +39,10 @@ def fail(reason: str) -> NoReturn:
 
 
 def wait_for(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WITHIN_SECONDS
-    while time.monotonic() < deadline:
-        with suppress(OSError, subprocess.CalledProcessError):
-            if condition():
-                return
-        time.sleep(0.2)
-    fail(f"timed out waiting until {what}")
+    try:
+        until(what, condition, WITHIN_SECONDS, 0.2, (OSError, subprocess.CalledProcessError))
+    except Failure as failure:
+        fail(str(failure))
 
 
 class Copier(threading.Thread):
