@@ -13,8 +13,8 @@ from harness.plugin import stage
 from pytest import mark
 
 @mark.parametrize("line", [
-    stage("a", "echo {n} >>$HERE/ran", marks=[mark.gate, mark.budget(0)], n=(9, 1)),
-    stage("b", "test -e $HERE/repaired; true", marks=[mark.extended]),
+    stage("a", "echo {n} >>$HERE/ran", marks=[mark.gate, mark.budget(0), mark.xdist_group("g")], n=(9, 1)),
+    stage("b", "test -e $HERE/repaired; true", marks=[mark.extended, mark.xdist_group("g")]),
     stage("c", "true", marks=[mark.extended, mark.alone]),
     stage("d", "false", marks=[mark.full, mark.needs("absent-one", "absent-two")]),
 ])
@@ -35,6 +35,7 @@ def test_a_run_goes_on_after_a_failure_and_ends_with_one_table(runner, tmp_path)
     run = runner("--full --short")
     rows = "a .* passed, but over its budget", "b .* FAILED", "c .* passed", "d .* skipped: needs absent-one", "total"
     assert re.search(".*\n".join(["=== stages", *rows]) + ".*\n$", run.stdout), run
+    assert len(set(re.findall(r"\[gw\d\]", run.stdout))) == 1, "the stages of a group must take turns"
     assert (run.returncode, (tmp_path / "ran").read_text()) == (1, "1\n")
 
 
