@@ -18,7 +18,7 @@ LINES = [
     stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),
     stage("link-expiry", f"{WIRE} link::slow", marks=[FULL]),
-    stage("audit-200000", f"{WIRE} an_audit_of", marks=[FULL, RELEASE]),
+    stage("audit-200000", f"AUDIT_SEGMENTS={{n}} {WIRE} an_audit_of", marks=[FULL, RELEASE], n=(200_000, 4000)),
     stage("walk-real-100", "scripts/sim.sh --walk-real {seeds}", marks=[FULL], seeds=(100, 1)),
     stage("full-disk", "scripts/full_disk.sh", marks=[FULL, AS_ROOT]),
     stage("low-memory", "scripts/low_memory.sh --seconds {seconds}", marks=[FULL, RELEASE, AS_ROOT], seconds=(60, 5)),

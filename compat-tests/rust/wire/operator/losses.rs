@@ -193,7 +193,9 @@ fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
     site.create_topic(ORDERS.0, TIERED);
     site.grow_topic(ORDERS.0, 200);
     let (topic, record) = (name(ORDERS.0), batch(NOBODY, -1, &[&"0".repeat(800)]));
-    for offset in 0..=1_000 {
+    let segments: i64 = std::env::var("AUDIT_SEGMENTS").map_or(200_000, |count| count.parse().unwrap());
+    assert_eq!(segments % 200, 0, "every partition gets the same number of segments");
+    for offset in 0..=segments / 200 {
         let parts = (0..200).map(|partition| (partition, record.clone())).collect();
         assert!(crate::producing::produce(&mut site.client(), &topic, parts, 9).iter().all(|it| it.error_code == 0));
         // Every segment needs several syncs, so a slow disk evicts only a few thousand within the wait's minute.
@@ -202,11 +204,11 @@ fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
             eprintln!("{} segments are archived", 200 * offset);
         }
     }
-    until("all are archived", || site.metric("katomic_archive_segments") == Some(200_000.0));
+    until("all are archived", || site.metric("katomic_archive_segments") == Some(segments as f64));
     let (data, oldest) =
         (site.prefix().join("data"), site.objects().into_iter().find(|key| key.contains("/data/")).unwrap());
     // Small segments share their objects. These make the listing as long as that of large ones.
-    for number in 0..200_000 {
+    for number in 0..segments {
         let folder = data.join(format!("{:020}-{:016x}/{:010}", 1, 1, number / 32));
         std::fs::create_dir_all(&folder).unwrap();
         std::fs::write(folder.join(format!("{:06}", number % 32)), "").unwrap();
