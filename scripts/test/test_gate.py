@@ -27,7 +27,7 @@ def test_debug_build(binary):
     shell("", binary, "--version")
 
 
-@mark.stage("tests", only=("", "testing:: leader:: public_paths"))
+@mark.stage("tests", only=("", "testing:: public_paths"))
 @mark.needs("jq", "openssl")
 @mark.budget(840)
 def test_the_readmes_test_command(size):

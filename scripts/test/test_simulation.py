@@ -12,7 +12,7 @@ LINES = [
     stage("walk-2000", "scripts/sim.sh --walk {seeds}", marks=FULL, seeds=(2000, 2)),
     stage("simulation-real-time", "scripts/sim.sh --real {seeds}", marks=FULL, seeds=(100, 1)),
     stage("fuzz", "FUZZ_TIMES={times} cargo test --locked --lib hostile", marks=FULL, times=(100, 1)),
-    stage("partitions-tiered", "cargo test --locked --lib archive::idle -- --ignored", marks=FULL),
+    stage("partitions-tiered", "cargo test --locked --lib archive::idle -- {only}", marks=FULL, only=("--ignored", "")),
 ]
 
 
