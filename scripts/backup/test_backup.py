@@ -50,7 +50,7 @@ def test_a_tiered_topic_reads_back_byte_for_byte(case, store, size):
     say(tiered.check(case, store, size.gib, size.untiered_nodes))
 
 
-@mark.stage("bench-store", rounds=(9, 1), seconds=(7, 4), baseline="")
+@mark.stage("bench-store", rounds=(9, 2), seconds=7, baseline="")
 @mark.full
 @mark.alone
 @mark.profile("release")
