@@ -153,6 +153,7 @@ for folder in "$dir"/1/topics/*/; do
     compared=$((compared + 1))
   done
 done
+[ "$compared" -gt 0 ] || { echo "join: FAIL no segment is sealed, so none was compared; raise --gib"; exit 1; }
 awk -v each="$series" -f scripts/join-series.awk "$dir/samples" >"$dir/series"
 cat "$dir/series" >&2
 grep -E "pulling|caught up" "$dir/4.log" >&2 || true

@@ -12,6 +12,7 @@ PARTITIONS, MANY = (
     {"topics": (10, 1), "groups": (1000, 10)},
 )
 SOAK, JOIN = "scripts/soak.sh --seconds {seconds} --kill-every {every}", "scripts/join.sh {flags}"
+SMALL_JOIN = "--gib 1 --seconds 3 --rate 5000 -- --set log.segment.bytes=8388608"
 LINES = [
     stage("setups", "docker/setups/run.sh", marks=[mark.extended, mark.needs("ip", "openssl")]),
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
@@ -31,7 +32,7 @@ LINES = [
     stage("partitions-three-nodes", f"{PARTITIONS} --nodes 3", marks=MEASURED, **MANY),
     stage("lost-leaders", "scripts/failover.sh --kills {n} --transfers {n}", marks=[FULL, mark.alone], n=(20, 2)),
     stage("soak", SOAK, marks=[FULL, RELEASE, mark.needs("java")], seconds=(7200, 20), every=(300, 8)),
-    stage("join", JOIN, marks=[*MEASURED, mark.needs("java", "jq")], flags=("", "--gib 1 --seconds 3 --rate 5000")),
+    stage("join", JOIN, marks=[*MEASURED, mark.needs("java", "jq")], flags=("", SMALL_JOIN)),
 ]
 
 
