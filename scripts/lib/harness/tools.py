@@ -36,6 +36,13 @@ def cached(name: str, inputs: str, build: Callable[[Path], object]) -> Path:
     return folder
 
 
+def conda(*packages: str) -> Path:
+    """Returns the folder with the programs of packages from conda-forge, each given as NAME=VERSION."""
+    install = ["micromamba", "create", "-q", "-y", "--override-channels", "-c", "conda-forge", *packages, "-p"]
+    name = "-".join(["conda", *packages]).replace("=", "-")
+    return cached(name, " ".join(packages), lambda to: run(*install, to)) / "bin"
+
+
 def python(folder: Path = COMPAT / "python") -> Path:
     """Returns a Python with the packages of a folder's requirements.txt; by default those of the client suites."""
     return Path(from_lib('venv_of "$1"', folder))
