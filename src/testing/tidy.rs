@@ -38,7 +38,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // `state::command::Effects` is what the segments follow; nothing else of the state.
     ("segments", &["types", "config", "disk", "os", "state", "store"]),
     // `disk`: the log opens the wal on the node's disk, and keeps `node.json` beside it.
-    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls", "store"]),
+    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls", "sasl", "store"]),
     ("read", &["types", "config", "state", "segments"]),
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
