@@ -23,6 +23,7 @@ mod cluster;
 mod compacting;
 mod consumer_groups;
 mod data_dir;
+mod declared;
 mod deduplicated;
 mod describing;
 mod docs;
