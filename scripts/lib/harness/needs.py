@@ -15,6 +15,8 @@ SPECIAL = {
     "ip": ("type ip", "apt-get install iproute2"),
     "micromamba": ("type micromamba", "micromamba, which installs programs from conda-forge"),
     "seaweedfs": ("type weed || type micromamba", "weed 4.09 on the PATH, or micromamba"),
+    "terraform-provider-kafka": ("type terraform-provider-kafka", "a release of Mongey's provider on the PATH"),
+    "topicctl": ("type topicctl", "a release of topicctl 2 on the PATH"),
     "postgresql": ("ls /usr/lib/postgresql/*/bin/initdb", "apt-get install postgresql"),
     "librdkafka": ("cc -E - <<<'#include <librdkafka/rdkafka.h>'", "apt-get install librdkafka-dev"),
     "rapidjson": ("c++ -E -x c++ - <<<'#include <rapidjson/document.h>'", "apt-get install g++ rapidjson-dev"),
