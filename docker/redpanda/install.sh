@@ -12,6 +12,10 @@ echo 'redpanda:x:101:' >>"$root/etc/group"
 install -d -o 101 -g 101 "$root"/{etc/redpanda,var/lib/redpanda,var/lib/redpanda/data,run/redpanda}
 install -m 644 -o 101 -g 101 "$here/redpanda.yaml" "$root/etc/redpanda/redpanda.yaml"
 install "$here/entrypoint.sh" "$root/entrypoint.sh"
-ln -sf katomic "$root/usr/bin/rpk"
+install -d "$root/opt/redpanda/bin"
+for name in rpk redpanda; do
+  ln -sf katomic "$root/usr/bin/$name"
+  ln -sf ../../../usr/bin/katomic "$root/opt/redpanda/bin/$name"
+done
 # Katomic's default data directory, for a mounted redpanda.yaml that names none.
 ln -sfn var/lib/redpanda/data "$root/katomic-data"

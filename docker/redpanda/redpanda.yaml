@@ -1,6 +1,7 @@
 # The defaults of the image. The flags of `redpanda start` override them, and a mounted file replaces them.
 redpanda:
   data_directory: /var/lib/redpanda/data
+  developer_mode: true
   seed_servers: []
   kafka_api:
     - address: 0.0.0.0

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::AdminState;
-use super::cluster::{maintenance_status, refused};
+use super::cluster::{log, maintenance_status, refused};
 use crate::config::address::Address;
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::probe::Reached;
@@ -130,6 +130,23 @@ fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value 
     })
 }
 
+/// `/v1/partitions/local_summary`
+pub(super) async fn local_summary(State(state): State<AdminState>) -> Result<Json<Value>, (StatusCode, Json<Value>)> {
+    let log = log(&state)?;
+    Ok(Json(summary(&log.status(), &log.read(Partitions::of))))
+}
+
+/// Counts only this node's own lag. Redpanda's chart takes a pod with under-replicated partitions out of service, so
+/// one stopped node would otherwise take all others with it.
+fn summary(status: &LogStatus, partitions: &Partitions) -> Value {
+    let is_in_sync = status.members.iter().any(|member| member.node_id == status.node_id && member.in_sync);
+    json!({
+        "count": partitions.count,
+        "leaderless": partitions.affected(status.leader_there().is_none()).0,
+        "under_replicated": partitions.affected(!(status.caught_up && is_in_sync)).0,
+    })
+}
+
 /// `/v1/brokers`
 pub async fn brokers(State(state): State<AdminState>) -> Json<Value> {
     Json(broker_list(&status(&state).unwrap_or_default(), maintenance(&state)))
@@ -193,6 +210,19 @@ mod tests {
             (&json!("for-nodes"), &json!(33145))
         );
     }
+
+    #[test]
+    fn the_local_summary_counts_the_lag_of_this_node_only() {
+        let members = [1, 2, 3].map(|node_id| Member { node_id, in_sync: node_id < 3, ..Member::default() }).to_vec();
+        for (node_id, leader, caught_up, leaderless, lagging) in
+            [(2, Some(1), true, 0, 0), (3, Some(1), true, 0, 7), (2, Some(1), false, 0, 7), (2, None, true, 7, 0)]
+        {
+            let status = LogStatus { node_id, leader, caught_up, members: members.clone(), ..LogStatus::default() };
+            let expected = json!({ "count": 7, "leaderless": leaderless, "under_replicated": lagging });
+            assert_eq!(summary(&status, &Partitions { count: 7, named: Vec::new() }), expected);
+        }
+    }
+
     #[test]
     fn cluster_health_reports_down_nodes_and_leaderless_or_under_replicated_partitions() {
         let member = |node_id, in_sync| Member { node_id, voter: true, in_sync, ..Member::default() };

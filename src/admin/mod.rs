@@ -15,6 +15,8 @@
 //! | `/v1/maintenance` | whether this node is in maintenance, as in Redpanda |
 //! | `/v1/cluster_config`, `/v1/cluster_config/{status,schema}` | cluster-wide settings, as in Redpanda |
 //! | `/v1/cluster/partitions`, `/v1/partitions/{ns}/{topic}` | partitions, as in Redpanda |
+//! | `/v1/partitions/local_summary` | how many partitions lack a leader, or lag on this node |
+//! | `/v1/debug/restart_service`, `/v1/features/license` | 200 for the job of Redpanda's chart; see `deploy.rs` |
 //! | `/v1/security/users`, `/v1/security/users/{name}` | users, as in Redpanda |
 //! | `/v1/link` and below | the link to another cluster; see `link.rs` |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
@@ -22,6 +24,7 @@
 
 mod auth;
 pub mod cluster;
+mod deploy;
 pub mod groups;
 pub mod health;
 mod limits;
@@ -125,12 +128,16 @@ pub(crate) async fn serve_secured(
         .route("/v1/cluster/partitions/{ns}/{topic}", get(partitions::of_topic))
         .route("/v1/partitions/{ns}/{topic}", get(partitions::of_topic))
         .route("/v1/partitions/{ns}/{topic}/{id}", get(partitions::one))
+        .route("/v1/partitions/local_summary", get(health::local_summary))
+        .route("/v1/debug/restart_service", put(deploy::restart_service))
+        .route("/v1/features/license", put(deploy::set_licence).get(limits::no_such_route))
         .merge(page::routes().layer(axum::Extension(schemas)))
         .merge(link::routes())
         .merge(reload::routes())
         .fallback(limits::no_such_route)
         .layer(axum::extract::DefaultBodyLimit::max(limits::BODY_BYTES_MAX))
         .layer(axum::middleware::from_fn_with_state((state.clone(), Arc::new(security.clone())), auth::require_login))
+        .layer(axum::middleware::from_fn_with_state(state.reload.is_redpanda_start(), deploy::hide_page))
         .layer(axum::middleware::from_fn(programs_only))
         .layer(axum::middleware::from_fn(limits::refuse_large))
         .with_state(state)

@@ -2,6 +2,11 @@
 //!
 //! The replicated state holds them under Katomic's names. They override the settings that a node was started with.
 
+use std::fmt;
+use std::sync::Arc;
+
+use serde_json::{Map, Value};
+
 use super::settings::Settings;
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
@@ -37,6 +42,51 @@ const LATER: [&str; 21] = [
     "katomic.registry.topic.protected",
     DEFAULT_TXN_ORDER,
 ];
+
+/// Redpanda's properties that describe one node and are no setting here.
+const OF_ONE_NODE: [&str; 6] =
+    ["config_file", "crash_loop_limit", "developer_mode", "empty_seed_starts_cluster", "node_uuid", "rpk_path"];
+
+/// Redpanda's properties as a node got them at its start. Some are secrets, so `Debug` shows only the names.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct StartProperties(pub Arc<Map<String, Value>>);
+
+impl fmt::Debug for StartProperties {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.0.keys()).finish()
+    }
+}
+
+impl StartProperties {
+    /// Returns the cluster's properties whose values may be shown, and hold or are settings.
+    pub fn shown(&self) -> impl Iterator<Item = (&str, &Value)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value)).filter(|(name, value)| {
+            let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            let holds = names::meaning(BROKER_NAMES, name).is_some_and(|meaning| match meaning {
+                names::Meaning::Alias(own) => !Settings::is_secret(own),
+                _ => matches!(meaning.accepts(&text), Ok(Accepted::Holds(_))),
+            });
+            holds && !value.is_object() && !is_secret(name) && !OF_ONE_NODE.contains(name)
+        })
+    }
+}
+
+fn is_secret(name: &str) -> bool {
+    ["secret", "password", "passphrase", "license"].iter().any(|word| name.contains(word))
+}
+
+/// Returns whether a setting, under Katomic's name, already has this value in any spelling. A secret never has.
+pub(crate) fn has_value(settings: &Settings, name: &str, value: &str) -> bool {
+    let mut changed = settings.clone();
+    let now = value_in(settings, name);
+    now.is_some() && changed.set(name, value).is_ok() && value_in(&changed, name) == now
+}
+
+/// Returns the value of a setting. Of the security settings, only the limits on connections are shown.
+pub(crate) fn value_in(settings: &Settings, name: &str) -> Option<String> {
+    let limit = settings.security.shown().find(|(own, _)| *own == name && name.starts_with("max.connection"));
+    limit.map(|(_, value)| value.to_owned()).or_else(|| settings.get(name))
+}
 
 /// Returns the settings that can be changed for the whole cluster while it runs.
 pub(crate) fn changeable() -> impl Iterator<Item = &'static str> {
@@ -79,9 +129,7 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
     match names::meaning(BROKER_NAMES, name) {
         // Even `false` would be wrong if the node has it turned on.
         Some(names::Meaning::Security) => Err(refused(names::SECURITY)),
-        Some(_) if ["secret", "password", "passphrase", "license"].iter().any(|word| name.contains(word)) => {
-            Err(refused("Katomic has no use for this secret, and does not store it"))
-        }
+        Some(_) if is_secret(name) => Err(refused("Katomic has no use for this secret, and does not store it")),
         Some(meaning) => match meaning.accepts(value).map_err(|reason| refused(&reason))? {
             Accepted::Holds(_) => Ok(value.trim().to_owned()),
             Accepted::NoEffect(reason) => Err(refused(reason)),

@@ -57,6 +57,11 @@ impl Reload {
         self.running.lock().settings.clone()
     }
 
+    /// Returns whether the node was started with one of Redpanda's command lines.
+    pub(crate) fn is_redpanda_start(&self) -> bool {
+        self.running.lock().is_redpanda_start
+    }
+
     /// Enables reloads. Call it once, when the node has started.
     pub fn start(&self, take_over: TakeOver) {
         let first = self.take_over.set(take_over).is_ok();
@@ -87,7 +92,8 @@ impl Reload {
         let mut running = self.running.lock();
         let new = (self.read)()?;
         new.warn_of_traps();
-        let settings = running.settings.reloaded(&new.settings);
+        let mut settings = running.settings.reloaded(&new.settings);
+        settings.others.at_start = running.settings.others.at_start.clone();
         let mut changed = running.settings.changes(&settings);
         let mut needs_restart = running.differing(&new);
         needs_restart.extend(settings.changes(&new.settings).into_keys());

@@ -36,6 +36,8 @@ const LEARNED_WITHIN: Duration = Duration::from_millis(250);
 const NAMES_MAX: usize = 1_000;
 /// The refused names after which the rest of a request is not looked at.
 const ERRORS_MAX: usize = 50;
+/// rpk reads this before it uses a context of the schema registry.
+const HAS_CONTEXTS: &str = "schema_registry_enable_qualified_subjects";
 
 type Changes = BTreeMap<String, Option<String>>;
 pub(super) type Failure = (StatusCode, Json<Value>);
@@ -54,6 +56,15 @@ pub(super) struct Options {
 struct Patch {
     upsert: Option<Map<String, Value>>,
     remove: Option<Vec<String>>,
+}
+
+/// What a change is checked against.
+struct Present {
+    level: FeatureLevel,
+    configs: Configs,
+    /// The node's own settings.
+    settings: Settings,
+    visitor: Visitor,
 }
 
 /// Returns a stored value as a JSON number or boolean if it is one, and otherwise as a string.
@@ -77,7 +88,7 @@ fn value_of(name: &str, settings: &Settings, configs: &Configs) -> Result<Value,
     let own = |name: &str| match name {
         "log.retention.ms" => Some(settings.retention_ms().to_string()),
         "log.roll.ms" => Some(settings.defaults_for_topics().remove("segment.ms")).flatten(),
-        _ => settings.get(name),
+        _ => cluster::value_in(settings, name),
     };
     let default = |name: &str| match name {
         "log.roll.ms" => crate::types::settings::topic_setting("segment.ms")?.default,
@@ -86,12 +97,16 @@ fn value_of(name: &str, settings: &Settings, configs: &Configs) -> Result<Value,
     let effective = |name: &str| own(name).as_deref().or(default(name)).map_or(Value::Null, typed);
     match names::meaning(BROKER_NAMES, name) {
         _ if Settings::names().any(|known| known == name) => Ok(effective(name)),
-        Some(Meaning::Alias(own)) if Settings::names().any(|known| known == own) => Ok(effective(own)),
+        Some(Meaning::Alias(own)) => Ok(effective(own)),
         Some(Meaning::InSeconds(own)) => Ok(effective(own).as_i64().map(|minutes| 60 * minutes).into()),
-        Some(Meaning::Security | Meaning::Alias(_) | Meaning::Flag(_)) => {
+        Some(Meaning::Security | Meaning::Flag(_)) => {
             Err(format!("{name} is given to each node when it starts, and is not reported here"))
         }
-        Some(_) => Ok(configs.get(name).map_or(Value::Null, typed)),
+        Some(Meaning::Prefers("true", _)) => Ok(true.into()),
+        Some(_) => {
+            let at_start = || Some(settings.others.at_start.shown().find(|(other, _)| *other == name)?.1.clone());
+            Ok(configs.get(name).map(typed).or_else(at_start).unwrap_or_default())
+        }
         None => Err(Settings::unknown(name).to_string()),
     }
 }
@@ -103,7 +118,7 @@ fn shown_name(own: &str) -> &str {
     row.and_then(|(names, _)| names.split_whitespace().next()).unwrap_or(own)
 }
 
-/// Returns the values that were set for the cluster, or all that can be.
+/// Returns the values that were set for the cluster, or also all that can be and those of the node's start.
 pub(super) fn values(
     state: &AdminState,
     visitor: &Visitor,
@@ -114,7 +129,11 @@ pub(super) fn values(
     let mut all: Vec<&str> = configs.iter().map(|(name, _)| name).collect();
     // The coarser units are left out: `log_retention_ms` shows their effect.
     let is_coarse = |name: &str| matches!(name, "log.retention.hours" | "log.retention.minutes");
+    // These are listed under one name.
+    let is_alias = |name: &str| cluster::changeable().any(|own| own == names::renamed(BROKER_NAMES, name, "").0);
     all.extend(cluster::changeable().filter(|name| with_defaults && !is_coarse(name)).map(|name| -> &str { name }));
+    all.extend(settings.others.at_start.shown().map(|(name, _)| name).filter(|name| with_defaults && !is_alias(name)));
+    all.extend(with_defaults.then_some(HAS_CONTEXTS));
     let one = |name: &str| Some((name.to_owned(), value_of(name, &settings, &configs).ok()?));
     let of_security = PROPERTIES.into_iter().filter(|name| with_defaults || configs.get(&key(name)).is_some());
     let of_security = of_security.map(|name| (name.to_owned(), security::value(name, &rules, visitor)));
@@ -138,16 +157,12 @@ pub(super) async fn get(
 }
 
 /// Returns the key and the new value of one setting of a patch.
-fn read(
-    given: &str,
-    value: Option<Value>,
-    level: FeatureLevel,
-    visitor: &Visitor,
-) -> Result<(String, Option<String>), String> {
-    let (name, text) = names::renamed(BROKER_NAMES, given, &value.as_ref().map(text).unwrap_or_default());
+fn read(given: &str, value: Option<&Value>, present: &Present) -> Result<(String, Option<String>), String> {
+    let Present { level, configs, visitor, .. } = present;
+    let (name, text) = names::renamed(BROKER_NAMES, given, &value.map(text).unwrap_or_default());
     if PROPERTIES.contains(&name.as_str()) {
-        let new = security::read(&name, &value.unwrap_or_default(), visitor)?;
-        if new.is_some() && level < FeatureLevel::TIERED_OFFSETS {
+        let new = security::read(&name, value.unwrap_or(&Value::Null), configs, visitor)?;
+        if new.is_some() && *level < FeatureLevel::TIERED_OFFSETS {
             return Err(
                 "it needs feature level 2, because an older node would ignore it: upgrade every node".to_owned()
             );
@@ -162,8 +177,17 @@ fn read(
     Ok((name, new))
 }
 
+/// Returns whether a property is already as asked: the node has that value, or was started with it.
+fn is_unchanged(given: &str, value: &Value, Present { configs, settings, .. }: &Present) -> bool {
+    let (name, new) = names::renamed(BROKER_NAMES, given, &text(value));
+    let is_as_started =
+        settings.others.at_start.0.get(given).is_some_and(|old| old == value || text(old) == text(value));
+    let is_overridden = configs.get(&name).or(configs.get(&key(&name))).is_some();
+    !is_overridden && (is_as_started || cluster::has_value(settings, &name, &new))
+}
+
 /// Returns the new value of each setting that a body names, or else the reason for each name that is refused.
-fn validate(body: &[u8], level: FeatureLevel, visitor: &Visitor) -> Result<Changes, Failure> {
+fn validate(body: &[u8], present: &Present) -> Result<Changes, Failure> {
     let bad = |why: &str| refused(StatusCode::BAD_REQUEST, why);
     let Patch { upsert, remove } =
         serde_json::from_slice(body).map_err(|_| bad("expected JSON with the object upsert or the list remove"))?;
@@ -174,13 +198,17 @@ fn validate(body: &[u8], level: FeatureLevel, visitor: &Visitor) -> Result<Chang
     let (mut changes, mut errors) = (Changes::new(), Map::new());
     let removed = remove.into_iter().map(|name| (name, None));
     for (given, value) in removed.chain(upsert.into_iter().map(|(name, value)| (name, Some(value)))) {
-        let result =
-            read(&given, value, level, visitor).and_then(|(name, new)| match changes.insert(name, new.clone()) {
-                Some(other) if other.is_some() && other != new => {
-                    Err("the request also sets it by another name".to_owned())
-                }
-                _ => Ok(()),
-            });
+        let result = read(&given, value.as_ref(), present);
+        // Jobs send all of `.bootstrap.yaml`, including what only a start can change.
+        if result.is_err() && value.is_some_and(|value| is_unchanged(&given, &value, present)) {
+            continue;
+        }
+        let result = result.and_then(|(name, new)| match changes.insert(name, new.clone()) {
+            Some(other) if other.is_some() && other != new => {
+                Err("the request also sets it by another name".to_owned())
+            }
+            _ => Ok(()),
+        });
         errors.extend(result.err().map(|reason| (given, reason.into())));
         if errors.len() == ERRORS_MAX {
             break;
@@ -197,8 +225,9 @@ pub(super) async fn put(
     body: Bytes,
 ) -> Result<Response, Failure> {
     let (log, bad) = (log(&state)?, |why: &str| refused(StatusCode::BAD_REQUEST, why));
-    let (level, client) = (log.read(|machine| machine.feature_level()), visitor.clone());
-    let changes = compute(move || validate(&body, level, &client)).await??;
+    let (level, configs) = log.read(|machine| (machine.feature_level(), machine.configs().clone()));
+    let present = Present { level, configs, settings: state.reload.settings(), visitor: visitor.clone() };
+    let changes = compute(move || validate(&body, &present)).await??;
     let configs = log.read(|machine| machine.configs().clone());
     let kept = configs.iter().filter(|(name, _)| !changes.contains_key(*name));
     let new = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));

@@ -42,7 +42,7 @@ fn items(list: &Value) -> BTreeSet<String> {
 }
 
 /// Validates a value, and returns it as it is stored. `None` resets the property.
-pub(super) fn read(name: &str, given: &Value, visitor: &Visitor) -> Result<Option<String>, String> {
+pub(super) fn read(name: &str, given: &Value, configs: &Configs, visitor: &Visitor) -> Result<Option<String>, String> {
     let (text, own) = (super::cluster::text(given), value(name, &visitor.settings.own, visitor));
     let fixed = || Err(format!("this node's own settings have {own}; that changes only with them, at a restart"));
     if !given.is_array() && (names::is_null(&text) || text.trim().is_empty()) {
@@ -64,8 +64,10 @@ pub(super) fn read(name: &str, given: &Value, visitor: &Visitor) -> Result<Optio
             } else if !items(&own).is_subset(&all) {
                 return fixed();
             }
-            // Otherwise they would stay after their removal from the nodes' settings.
-            all = &all - &items(&own);
+            // Otherwise they would stay after their removal from the nodes' settings. One that is stored stays so,
+            // because the other nodes may not have restarted with it yet.
+            let (own, stored) = (items(&own), configs.get(&key(name)).unwrap_or_default());
+            all.retain(|user| !own.contains(user) || stored.lines().any(|it| it == user));
         }
         MECHANISMS => {
             all = all.iter().map(|name| name.to_ascii_uppercase()).collect_tree();

@@ -3,6 +3,7 @@
 //! | in Redpanda's command line | treatment |
 //! |---|---|
 //! | `redpanda start`, `rpk redpanda start`, `start` | becomes `start` |
+//! | `redpanda --redpanda-cfg FILE`, the broker without rpk | becomes `start --config FILE` |
 //! | several words in one argument, such as `"--smp 1"` | split, as that image's entry point does |
 //! | `--set redpanda.NAME=VALUE`, `--set NAME VALUE` | passed on, and translated with the files (`properties`) |
 //! | unknown flags, and settings of the other sections | ignored, with a warning |
@@ -10,6 +11,7 @@
 //! Only `start` is translated. `serve` accepts only its own flags.
 
 pub(super) mod bootstrap;
+pub(super) mod files;
 pub(super) mod properties;
 pub(super) mod translation;
 
@@ -33,6 +35,9 @@ pub struct Line {
 /// The sections of Redpanda's `--set` that do not configure the broker.
 const OTHER_SECTIONS: &[&str] = &["rpk.", "pandaproxy_client", "schema_registry_client", "audit_log_client."];
 
+/// The flag by which Redpanda's broker takes its file.
+const BROKER_CONFIG: &str = "--redpanda-cfg";
+
 /// Translates a Redpanda `start` command line. Returns any other command line unchanged.
 pub fn understood(typed: Vec<OsString>) -> Line {
     let Some(words) = start(&typed) else { return Line { words: typed, ignored: Vec::new() } };
@@ -41,7 +46,11 @@ pub fn understood(typed: Vec<OsString>) -> Line {
     let mut words = VecDeque::from(words);
     while let Some(word) = words.pop_front() {
         let (flag, value) = word.split_once('=').map_or((&*word, None), |(flag, value)| (flag, Some(value)));
-        let flag = if flag == "-s" { "--seeds" } else { flag };
+        let flag = match flag {
+            "-s" => "--seeds",
+            BROKER_CONFIG => "--config",
+            _ => flag,
+        };
         match known.get(flag) {
             // The setting may be several words: a name and a value, or a value with spaces.
             Some(_) if flag == "--set" => {
@@ -93,7 +102,12 @@ impl Line {
 /// Returns the words after `start`, if this is a command line for Redpanda's image.
 fn start(typed: &[OsString]) -> Option<Vec<String>> {
     let words: Option<Vec<&str>> = typed.iter().skip(1).map(|word| word.to_str()).collect();
-    let mut words = words?.into_iter().flat_map(str::split_whitespace).map(str::to_owned);
+    let words = words?;
+    let flags = words.strip_prefix(&["redpanda"]).unwrap_or(&words);
+    if flags.first()?.starts_with('-') && flags.iter().any(|word| word.split('=').next() == Some(BROKER_CONFIG)) {
+        return Some(flags.iter().map(|word| (*word).to_owned()).collect());
+    }
+    let mut words = words.into_iter().flat_map(str::split_whitespace).map(str::to_owned);
     let first = words.find(|word| !matches!(word.as_str(), "rpk" | "/usr/bin/rpk" | "redpanda"))?;
     (first == "start").then(|| words.collect())
 }

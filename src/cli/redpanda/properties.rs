@@ -167,6 +167,15 @@ impl Properties {
         }
     }
 
+    /// Drops the TLS of the admin listeners after the first, which are not opened.
+    pub fn drop_further_admin_tls(&mut self) {
+        let listeners = items(self.0.get("admin").cloned().unwrap_or_default());
+        let is_further = |entry: &Value| listeners.iter().position(|it| it["name"] == entry["name"]) > Some(0);
+        if let Some(entries) = self.0.get_mut("admin_api_tls") {
+            *entries = items(entries.take()).into_iter().filter(|entry| !is_further(entry)).collect();
+        }
+    }
+
     /// Drops a Kafka listener that has only an address, such as the image's, because `--kafka-addr` replaces it.
     pub fn drop_default_listener(&mut self) {
         if let Some(listeners) = self.0.get_mut("kafka_api") {

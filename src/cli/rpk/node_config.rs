@@ -24,6 +24,12 @@ pub(super) enum Command {
     /// Lists and decommissions nodes, and changes their log levels.
     #[command(subcommand)]
     Admin(brokers::Command),
+    /// Sets `developer_mode` in redpanda.yaml.
+    Mode {
+        /// Production turns the automatic creation of topics off.
+        #[arg(value_parser = ["dev", "development", "prod", "production"])]
+        mode: String,
+    },
     /// Changes nothing, because Katomic needs no tuning of the machine.
     Tune {
         /// The tuners, or all.
@@ -72,6 +78,9 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         Command::Tune { .. } => return Ok("Nothing was tuned: Katomic has no tuners.\n".to_owned().into()),
         Command::Admin(command) => return brokers::run(flags, command).map(Reply::from),
         Command::Config(edit) => edit,
+        Command::Mode { mode } => {
+            Edit::Set { words: vec![format!("redpanda.developer_mode={}", mode.starts_with("dev"))], format: None }
+        }
     };
     let mut file = Value::from(yaml::read(flags.file())?.unwrap_or_default());
     match edit {

@@ -7,9 +7,11 @@ use super::fallbacks::{self, Order};
 use super::variables::{self, CHOICE, Variables};
 use super::{ServeArgs, check, kafka_images, path, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
+use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file};
 use crate::cli::redpanda::properties::{Findings, Properties, text};
 use crate::cli::redpanda::translation::translate;
 use crate::config::address::Address;
+use crate::config::cluster::StartProperties;
 use crate::config::security::http::SERVICES;
 use crate::config::security::{Security, dropped_listeners};
 use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, file, kafka_file};
@@ -59,6 +61,9 @@ pub(super) fn resolve(args: &ServeArgs) -> Resolved {
         .find(|it| it.findings.problems.is_empty() && fallbacks::is_same_dir(&it.config.data_dir, dir));
     let Some(mut earlier) = earlier else { return current };
     let (kept, mut lost) = (check::values(&earlier), check::values(&current));
+    let of_admin = kept.iter().map(|row| text(&row["name"])).filter(|name| name.starts_with("listener.name.admin."));
+    let unset: Vec<String> = of_admin.filter(|name| lost.iter().all(|row| row["name"] != **name)).collect();
+    lost.extend(unset.iter().map(|name| serde_json::json!({ "name": name, "value": "none", "source": "default" })));
     lost.retain(|row| {
         row["name"] != "data_dir" && !kept.iter().any(|it| it["name"] == row["name"] && it["value"] == row["value"])
     });
@@ -105,7 +110,9 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
     let typed_mode = args.mode.as_ref().filter(|_| !args.is_by_variable("mode")).map(|_| resolved.config.mode);
     let developer_mode = properties.0.get("developer_mode").and_then(|it| boolean::parse(&text(it)));
     let says_production = typed_mode.is_none() && developer_mode == Some(false);
-    if says_production {
+    // In Redpanda, a file that does not mention `developer_mode` has it off.
+    let has_mode = developer_mode.is_some() || resolved.layers[1..].iter().any(|(_, source)| source.mode.is_some());
+    if says_production || (order == Order::Current && !files.of_node.0.is_empty() && !has_mode) {
         resolved.add("developer_mode", setting("auto.create.topics.enable", "false"));
     }
     let may_open = args.is_start && !says_production && !variables.contains_key("RP_BOOTSTRAP_USER");
@@ -116,6 +123,7 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
     let (config, problems) = examine(&resolved.layers, order);
     resolved.findings.problems.extend(problems);
     resolved.config.is_redpanda_start = args.is_start;
+    resolved.config.settings.others.at_start = StartProperties(properties.0.into());
     resolved.config.overridden = examine(&resolved.layers[1..], order).0.overridden;
     resolved.check_listeners(&variables);
     resolved.explain_data_dir(&config.data_dir);
@@ -161,7 +169,7 @@ impl Files {
         let (mut files, given) = (Self::default(), path(&args.config));
         let mut yaml = args.is_start.then(|| PathBuf::from(REDPANDA_YAML));
         match given {
-            Some(path) if file::has_extension(&path, &["yaml", "yml"]) => {
+            Some(path) if is_node_file(&path) => {
                 let missing =
                     |error: std::io::Error| ConfigError::File { path: path.clone(), reason: error.to_string() };
                 yaml = findings.note(std::fs::metadata(&path).map_err(missing)).map(|_| path);
@@ -177,8 +185,9 @@ impl Files {
             None => {}
         }
         if let Some(path) = yaml {
+            await_testcontainers(&path, findings);
             files.of_node = Properties::read(&path, findings);
-            files.of_cluster = Properties::read(&path.with_file_name(".bootstrap.yaml"), findings);
+            files.of_cluster = Properties::read(&path.with_file_name(BOOTSTRAP_YAML), findings);
             files.yaml = path;
         }
         files
@@ -196,7 +205,7 @@ impl Files {
         let (mut flags, mut properties) = (args.choices(findings), self.of_node.clone());
         let mut steps = vec![(self.yaml.display().to_string(), properties.clone())];
         properties.overlay(of_cluster, findings);
-        steps.push((".bootstrap.yaml".to_owned(), properties.clone()));
+        steps.push((BOOTSTRAP_YAML.to_owned(), properties.clone()));
         if flags.kafka_addr.is_some() {
             properties.drop_default_listener();
         }
@@ -211,6 +220,14 @@ impl Files {
         // `serve` opens no HTTP listener by Redpanda's file alone.
         for service in SERVICES.iter().filter(|it| !args.is_start && !flags.set.contains_key(it.setting)) {
             steps.iter_mut().map(|(_, step)| step).chain([&mut properties]).for_each(|it| it.drop_listeners(service));
+        }
+        // `--admin-addr` may stand for any of the file's listeners.
+        if order == Order::Current && flags.admin_addr.is_none() {
+            steps
+                .iter_mut()
+                .map(|(_, step)| step)
+                .chain([&mut properties])
+                .for_each(Properties::drop_further_admin_tls);
         }
         // The properties are translated together. A value is then credited to the first file that leads to it.
         let mut rest = translate(&properties, &flags, findings);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Settings;
 use super::added::Added;
+use crate::config::cluster::StartProperties;
 use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
@@ -23,6 +24,7 @@ pub struct Others {
     /// Which of the settings for retention were given.
     pub(in crate::config) given_retention: std::collections::BTreeSet<&'static str>,
     pub(crate) added: Added,
+    pub(crate) at_start: StartProperties,
 }
 
 impl Others {
