@@ -258,6 +258,9 @@ impl Config {
             let keys = self.overridden.join(", ");
             tracing::warn!(keys, "a flag or environment variable overrides these keys of the configuration file");
         }
+        if self.settings.rack_aware_reads() && self.rack.is_none() {
+            tracing::warn!("replica.selector.class sends no consumer to this node, because it has no --rack");
+        }
         let has_others = self.seeds.iter().any(|seed| !seed.is_loopback());
         if has_others && self.listeners.iter().all(|listener| listener.advertised.is_loopback()) {
             let advertised: Vec<String> =
