@@ -13,6 +13,7 @@ SPECIAL = {
     "node": ("type node npm", "Node.js 20 or later"),
     "java": ("type java javac keytool mvn", "apt-get install openjdk-17-jdk-headless maven"),
     "ip": ("type ip", "apt-get install iproute2"),
+    "nft": ("type nft", "apt-get install nftables"),
     "micromamba": ("type micromamba", "micromamba, which installs programs from conda-forge"),
     "seaweedfs": ("type weed || type micromamba", "weed 4.09 on the PATH, or micromamba"),
     "terraform-provider-kafka": ("type terraform-provider-kafka", "a release of Mongey's provider on the PATH"),
