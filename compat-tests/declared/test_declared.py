@@ -6,6 +6,7 @@ import shutil
 from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient
 from harness import COMPAT, Cluster, attempt, run, tools
 from pytest import mark
 
@@ -32,6 +33,10 @@ def counts(cluster):
     return {row[0]: (int(row[1]), int(row[2])) for row in rows}
 
 
+def listed_brokers(node):
+    return len(AdminClient({"bootstrap.servers": node.kafka}).list_topics(timeout=60).brokers)
+
+
 def read_with_java(bootstrap, rack, topics):
     path = tools.class_path(COMPAT / "java/kafka-clients", HERE / "Nearest.java", profile="4.4")
     return run(*tools.JVM, "-cp", path, "Nearest", bootstrap, rack, *topics, seconds=120).split()
@@ -54,7 +59,7 @@ def test_consumers_in_the_rack_of_each_follower_read_topics_of_every_factor(case
     cluster, topics = start(case, setting), ["t1", "t2", "t3"]
     for factor, topic in enumerate(topics, 1):
         cluster.cli("topic", "create", topic, "--partitions", 1, "--replicas", factor)
-        cluster.cli("produce", topic, stdin=f"{topic}\n")
+        cluster.cli("topic", "produce", topic, stdin=f"{topic}\n")
     followers = [node for node in cluster.nodes if node is not cluster.leader()]
     for node, listed_by in zip(followers, [["t2", "t3"], ["t3"]], strict=True):
         for read in read_with_java, read_with_librdkafka:
@@ -90,6 +95,9 @@ def test_terraform_plans_no_change_after_an_apply(case, is_proxy):
         cluster.transfer(cluster.follower())
         tofu("plan", "-detailed-exitcode")
     cluster.leader().stop()
+    # The provider connects to every broker that is listed.
+    running = [node for node in cluster.nodes if node.is_up]
+    case.wait("the node to be unlisted", lambda: max(map(listed_brokers, running)) < 3)
     tofu("plan", "-detailed-exitcode")
     tofu("destroy", "-auto-approve")
     assert counts(cluster) == {}

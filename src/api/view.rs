@@ -2,7 +2,7 @@
 //!
 //! There is one Raft log, and its leader leads every partition, coordinates every group and transaction, and is the
 //! controller. The leader epoch is the Raft term. Every voter stores every partition, so the replicas are the voters
-//! and the ISR is the voters that are in sync.
+//! and the ISR is the voters that are in sync. A topic with a replication factor lists fewer (`resources::replicas`).
 //!
 //! - A voter that is out of sync is reported as offline. Clients stop reading from it whether it is slow or down.
 //! - In proxy mode (`katomic.proxy`) a node names only itself, so that clients never try to reach another node.
@@ -220,7 +220,7 @@ pub struct View {
     pub controller: BrokerId,
     /// The epoch of the leader, or of the last known leader.
     pub leader_epoch: i32,
-    /// The replicas of every partition.
+    /// The replicas of every topic without a replication factor.
     pub replicas: Vec<BrokerId>,
     /// The replicas that are in sync.
     pub in_sync: Vec<BrokerId>,

@@ -8,6 +8,7 @@ use super::source::shortened;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::link::COPIED_SETTINGS;
+use crate::types::settings::declared::REPLICAS;
 use crate::types::settings::names::{Accepted, OFF, TOPIC_NAMES, meaning};
 use crate::types::settings::{Setting, SettingType, TXN_ORDER, Valid, check_together, topic_setting};
 use crate::types::trees::CollectTree;
@@ -31,11 +32,15 @@ pub(super) struct Followed {
     pub left: Vec<(String, String)>,
 }
 
-/// Compares a topic's settings with those of its mirror, which need not exist yet.
+/// Compares a topic's settings and replication factor with those of its mirror, which need not exist yet.
 ///
 /// # Errors
 /// If a value that decides which records stay is not understood.
-pub(super) fn follow(machine: &Machine, described: &DescribeConfigsResult) -> Result<Followed, String> {
+pub(super) fn follow(
+    machine: &Machine,
+    described: &DescribeConfigsResult,
+    factor: Option<usize>,
+) -> Result<Followed, String> {
     let new = machine.topic_with(BTreeMap::new());
     let mirror = machine.topics().named(&described.resource_name).map_or(&new, |mirror| mirror);
     let (mut followed, values) = (Followed::default(), values(described));
@@ -84,6 +89,13 @@ pub(super) fn follow(machine: &Machine, described: &DescribeConfigsResult) -> Re
                 followed.is_changed |= is_due;
             }
         }
+    }
+    // A factor that a client has given to the mirror stays.
+    let of_link = machine.moves.link.settings.get(&mirror.id).and_then(|set| set.get(REPLICAS));
+    let follows = machine.feature_level() >= FeatureLevel::DECLARED && mirror.configs.get(REPLICAS) == of_link;
+    if let Some(factor) = factor.filter(|_| follows && factor != mirror.replication_factor()) {
+        followed.configs.push((REPLICAS.to_owned(), factor.to_string()));
+        followed.is_changed = true;
     }
     Ok(followed)
 }

@@ -45,6 +45,8 @@ pub(super) struct SourceTopic {
     pub leaders: Vec<i32>,
     /// The leader epoch of each partition, or −1.
     pub epochs: Vec<i32>,
+    /// The fewest replicas of a partition. One that is being moved has more.
+    pub factor: Option<usize>,
 }
 
 impl Layout {
@@ -71,10 +73,11 @@ impl Layout {
                 }
             }
             let id = Some(topic.topic_id).filter(|id| !id.is_nil()).map(|id| TopicId(id.into_bytes()));
+            let factor = topic.partitions.iter().map(|it| it.replica_nodes.len()).filter(|count| *count > 0).min();
             match (topic.name, E::try_from_code(topic.error_code)) {
                 (None, _) | (_, Some(E::UnknownTopicOrPartition)) => {}
                 (Some(name), error) => {
-                    _ = self.topics.insert(shortened(&name).into(), SourceTopic { error, id, leaders, epochs })
+                    _ = self.topics.insert(shortened(&name).into(), SourceTopic { error, id, leaders, epochs, factor })
                 }
             }
         }

@@ -169,7 +169,7 @@ impl Survey {
         for (name, topic) in topics {
             let result = described.get(&***name).ok_or_else(|| format!("DescribeConfigs has left out {name}"))?;
             let wanted = match E::try_from_code(result.error_code) {
-                None => settings::follow(&machine, result),
+                None => settings::follow(&machine, result, topic.factor),
                 Some(E::TopicAuthorizationFailed) => Err(DENIED.to_owned()),
                 Some(error) => {
                     self.error.get_or_insert_with(|| format!("DescribeConfigs for {name}: {error:?}"));

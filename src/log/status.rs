@@ -32,6 +32,21 @@ impl LogStatus {
     pub fn leader_there(&self) -> Option<u64> {
         self.leader.filter(|_| !self.leader_gone)
     }
+
+    /// Returns the voters in the order in which a topic with a replication factor lists them: `first`, those in sync,
+    /// and the others. Each rack comes once before any comes twice, so that its consumers have a replica to read from.
+    pub(crate) fn ranked_voters(&self, first: Option<u64>) -> Vec<&Member> {
+        let is_first = |member: &Member| Some(member.node_id) == first;
+        let mut left: Vec<&Member> = self.members.iter().filter(|member| member.voter || is_first(member)).collect();
+        let mut ranked: Vec<&Member> = Vec::with_capacity(left.len());
+        let rank = |member: &Member, ranked: &[&Member]| {
+            (!is_first(member), !member.in_sync, ranked.iter().any(|it| it.rack == member.rack), member.node_id)
+        };
+        while let Some(next) = (0..left.len()).min_by_key(|at| rank(left[*at], &ranked)) {
+            ranked.push(left.remove(next));
+        }
+        ranked
+    }
 }
 
 /// One node of the cluster as clients see it.

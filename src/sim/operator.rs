@@ -35,6 +35,8 @@ use super::world::{PROBE, RESTARTABLE, Setup, Staging, World, address, settings}
 
 /// What the keys of the security settings that change at run time begin with.
 const RULES: &str = "katomic.leader.default.security.";
+/// Where a topic stores its replication factor.
+const REPLICAS: &str = "katomic.declared.replicas";
 
 const WITHIN_MS: u64 = 60_000;
 
@@ -234,6 +236,15 @@ impl Cluster for Simulated {
         };
         self.ask(&Request::AlterConfigs(pairs(settings).map(change).collect()));
         true
+    }
+
+    fn declare_one_replica(&mut self, topic: &'static str) {
+        self.set(Some(topic), &format!("{REPLICAS}=1"));
+    }
+
+    fn has_one_replica(&mut self, topic: &'static str) -> bool {
+        let factor = self.at_leader(|log| log.read(|it| it.topics().named(topic)?.configs.get(REPLICAS).cloned()));
+        factor.as_deref() == Some("1")
     }
 
     fn set_acls(&mut self, is_on: bool) {

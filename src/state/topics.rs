@@ -16,7 +16,7 @@ use super::partitions::Partition;
 use super::public_ids::PublicIds;
 use crate::types::codec::CodecChoice;
 use crate::types::restore::{RESTORE_STATE, RestoreState};
-use crate::types::settings::{TopicDefaults, TopicSettings};
+use crate::types::settings::{TopicDefaults, TopicSettings, declared};
 use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId, TopicPartition};
 
@@ -43,6 +43,11 @@ impl Topic {
     /// Returns the value of a setting, if the topic or the cluster's defaults have one.
     pub(crate) fn config(&self, name: &str) -> Option<&str> {
         self.configs.get(name).or_else(|| self.settings.defaults.as_ref()?.get(name)).map(String::as_str)
+    }
+
+    /// Returns how many replicas were last asked for. None stands for all voters. Every node stores the topic anyway.
+    pub(crate) fn replication_factor(&self) -> Option<usize> {
+        declared::factor(&self.configs)
     }
 
     /// Returns whether the topic is being copied from a backup, so that other clients must wait.

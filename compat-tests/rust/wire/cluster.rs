@@ -220,7 +220,8 @@ fn served_by_a_proxy(cluster: &Cluster, at: usize) -> (TopicName, Client) {
     let metadata = cluster.metadata(at, Some(&topic)).unwrap();
     let part = &metadata.topics[0].partitions[0];
     assert_eq!((metadata.brokers.len(), metadata.brokers[0].node_id), (1, me));
-    assert_eq!((metadata.controller_id, part.leader_id, &part.isr_nodes[..]), (me, me, &[me][..]));
+    assert_eq!((metadata.controller_id, part.leader_id, part.replica_nodes[0]), (me, me, me));
+    assert!(part.isr_nodes.contains(&me));
     let found = client.ask(&m::FindCoordinatorRequest::default().with_key(fresh("any")), 3).unwrap();
     assert_eq!((found.error_code, found.node_id), (0, me));
     // Several requests at once keep their order, whoever answers them.

@@ -16,7 +16,7 @@ use crate::admin::{AdminState, Modules};
 use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::topics::Topic;
-use crate::types::settings::topic_setting;
+use crate::types::settings::{declared, topic_setting};
 use crate::types::trees::CollectTree;
 use crate::types::{PartitionId, TopicPartition};
 
@@ -61,7 +61,8 @@ fn settings(topic: &Topic, retention: RetentionLimits) -> Value {
         ("segment.ms", topic.settings.segment_ms.to_string()),
     ];
     let mut values: BTreeMap<&str, Option<String>> = effective.map(|(name, value)| (name, Some(value))).into();
-    for (name, value) in &topic.configs {
+    let given = declared::settings(&topic.configs);
+    for (name, value) in &given {
         values.insert(name, topic_setting(name).map(|setting| setting.written(value)));
     }
     let mut rows: Vec<_> = values.into_iter().collect();

@@ -25,13 +25,14 @@ use uuid::Uuid;
 
 use crate::api::errors::told;
 use crate::api::resources::faults::check_name;
+use crate::api::resources::replicas::Listing;
 use crate::api::resources::{TOPIC_OPERATIONS, fresh_topic_id};
 use crate::api::rules::topics::denies_creation;
 use crate::api::view::{View, id};
 use crate::api::{ApiSettings, Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Caller, Request, Response};
-use crate::log::Member;
+use crate::log::{LogStatus, Member};
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::Topic;
@@ -89,7 +90,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let asks_for_leaders = answer.wanted.as_ref().is_none_or(|wanted| !wanted.is_empty());
     let respond = move |api: &crate::api::Api, failed: &BTreeMap<String, i16>| {
         let status = api.cluster.status();
-        let seen = ClusterState { view: api.cluster.view_of(&status), caught_up: status.caught_up };
+        let seen = ClusterState::new(api.cluster.view_of(&status), &status);
         let response = |machine: &Machine| answer.response(machine, &seen, &api.settings, failed);
         if answer.wanted.is_none() {
             // Describing all topics is slow. Work on a cheap copy of the state, so that apply is not blocked.
@@ -172,7 +173,14 @@ fn failures(names: &[String], response: Response, version: i16, caller: &Caller)
 /// The cluster state that a response is built from.
 struct ClusterState {
     view: View,
+    listing: Listing,
     caught_up: bool,
+}
+
+impl ClusterState {
+    fn new(view: View, status: &LogStatus) -> Self {
+        Self { listing: Listing::new(&view, status), view, caught_up: status.caught_up }
+    }
 }
 
 /// The options and topics of a request, from which its response is built.
@@ -210,7 +218,7 @@ impl Answer {
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponse {
         let topics = match &self.wanted {
-            None => machine.topics().iter().map(|topic| self.topic(topic, machine, &seen.view)).collect(),
+            None => machine.topics().iter().map(|topic| self.topic(topic, machine, seen)).collect(),
             Some(wanted) => wanted.iter().map(|wanted| self.one(wanted, machine, seen, failed)).collect(),
         };
         let mut response = MetadataResponse::default()
@@ -236,7 +244,7 @@ impl Answer {
             Wanted::Id(id) => machine.topics().by_public_id(*id),
         };
         if let Some(topic) = found {
-            return self.topic(topic, machine, &seen.view);
+            return self.topic(topic, machine, seen);
         }
         let error = match wanted {
             // This node may have missed the topic's creation while it was down.
@@ -257,7 +265,8 @@ impl Answer {
         }
     }
 
-    fn topic(&self, topic: &Topic, machine: &Machine, view: &View) -> MetadataResponseTopic {
+    fn topic(&self, topic: &Topic, machine: &Machine, seen: &ClusterState) -> MetadataResponseTopic {
+        let (view, replicas) = (&seen.view, seen.listing.of(topic));
         // librdkafka validates its position only if a new epoch arrives together with a leader.
         let (leader, epoch) =
             if topic.is_being_restored() { (BrokerId(-1), -1) } else { (view.leader, view.leader_epoch) };
@@ -268,9 +277,9 @@ impl Answer {
                 .with_partition_index(i32::try_from(index).expect("partition numbers are i32"))
                 .with_leader_id(leader)
                 .with_leader_epoch(if self.version >= 7 { epoch } else { -1 })
-                .with_replica_nodes(view.replicas.clone())
-                .with_isr_nodes(view.in_sync.clone());
-            if self.version >= 5 { out.with_offline_replicas(view.offline.clone()) } else { out }
+                .with_replica_nodes(replicas.all.clone())
+                .with_isr_nodes(replicas.in_sync.clone());
+            if self.version >= 5 { out.with_offline_replicas(replicas.offline.clone()) } else { out }
         };
         let mut out = MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
@@ -314,7 +323,6 @@ pub(in crate::api) fn broker(member: &Member) -> MetadataResponseBroker {
 pub(in crate::api) mod sample {
     use super::*;
     use crate::api::view::KnownTerm;
-    use crate::log::LogStatus;
     use crate::state::command::{Command, Entry};
     use crate::types::{LogIndex, Term};
 
@@ -386,7 +394,6 @@ mod tests {
     use kafka_protocol::protocol::Decodable;
 
     use super::*;
-    use crate::log::LogStatus;
 
     fn name(name: &str) -> TopicName {
         TopicName(StrBytes::from_string(name.to_owned()))
@@ -408,7 +415,7 @@ mod tests {
 
     fn respond(request: &MetadataRequest, version: i16, status: &LogStatus) -> MetadataResponse {
         let machine = sample::machine(&[("a", 2, &[]), ("b", 1, &[])]);
-        let seen = ClusterState { view: sample::view(status), caught_up: status.caught_up };
+        let seen = ClusterState::new(sample::view(status), status);
         answer(request, version).response(&machine, &seen, &sample::settings(), &BTreeMap::new())
     }
 

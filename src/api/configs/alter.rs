@@ -4,6 +4,7 @@
 //!   settings, and appends to or subtracts from lists.
 //! - Topic settings can be changed, and so can the cluster-wide broker settings (empty resource name) that
 //!   `config::cluster` lists. The settings of a single broker cannot be changed through these APIs.
+//! - As in Redpanda, `replication.factor` changes a topic's factor, and stays as it is if AlterConfigs omits it.
 //! - Each resource is validated separately. One invalid setting leaves the whole resource unchanged.
 //! - A list operation starts from the applied value. If two race, the later one overwrites the earlier.
 
@@ -19,13 +20,15 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
 use crate::api::resources::level::check_level;
-use crate::api::resources::{registry, tiering};
+use crate::api::resources::{registry, replicas, tiering};
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
-use crate::state::command::{ConfigChange, ConfigResource};
+use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
+use crate::state::topics::Topic;
+use crate::types::settings::declared::{self, REPLICATION_FACTOR};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::{
     SettingType, broker_setting, check_together, read_topic_config, topic_config_name, topic_setting,
@@ -132,7 +135,8 @@ fn alter(
         return Reply::Now(respond(requested.into_iter().map(|requested| (requested, Some(fault.clone()))).collect()));
     }
     let of_node = call.api.settings.running.read().clone();
-    let plan = call.api.log.read(|machine| plan(requested, api, machine, &of_node));
+    let members = call.api.cluster.status().members.len();
+    let plan = call.api.log.read(|machine| plan(requested, api, machine, &of_node, members));
     let changes: Vec<ConfigChange> =
         plan.iter().flat_map(|(_, planned)| planned.as_ref().ok().into_iter().flatten().cloned()).collect();
     let faults = |plan: Plan| plan.into_iter().map(|(requested, planned)| (requested, planned.err())).collect();
@@ -154,7 +158,7 @@ fn alter(
     })
 }
 
-fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node: &Values) -> Plan {
+fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node: &Values, members: usize) -> Plan {
     let mut times: BTreeMap<(i8, StrBytes), usize> = BTreeMap::new();
     for one in &requested {
         *times.entry((one.kind, one.name.clone())).or_default() += 1;
@@ -163,7 +167,7 @@ fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node:
         let planned = if times[&(requested.kind, requested.name.clone())] > 1 {
             Err((E::InvalidRequest, "Each resource must appear at most once.".to_owned()))
         } else {
-            changes(&requested, machine, of_node)
+            changes(&requested, machine, of_node, members)
         };
         (requested, planned.map_err(|(error, message)| fault(api, error, message)))
     };
@@ -171,18 +175,26 @@ fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node:
 }
 
 /// Validates one resource and returns its changes. `of_node` holds this node's own settings.
-fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> Result<Vec<ConfigChange>, (E, String)> {
+fn changes(
+    requested: &ResourceParams,
+    machine: &Machine,
+    of_node: &Values,
+    members: usize,
+) -> Result<Vec<ConfigChange>, (E, String)> {
     let name = requested.name.as_str();
-    let (resource, given) = match requested.kind {
+    let (resource, given, wanted) = match requested.kind {
         TOPIC => {
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
             let unknown = || (E::UnknownTopicOrPartition, format!("The topic '{name}' does not exist."));
             let topic = machine.topics().named(name).ok_or_else(unknown)?;
-            (ConfigResource::Topic(topic.id), topic.configs.clone())
+            let wanted = of_topic(requested, topic, machine, of_node, members)?;
+            (ConfigResource::Topic(topic.id), topic.configs.clone(), wanted)
         }
         BROKER if name.is_empty() => {
             let given = machine.configs().iter().map(|(name, value)| (name.to_owned(), value.to_owned()));
-            (ConfigResource::Broker, given.collect_tree())
+            let given: Values = given.collect_tree();
+            let wanted = of_cluster(requested, &given, machine, of_node)?;
+            (ConfigResource::Broker, given, wanted)
         }
         // A single broker has no dynamic settings, so deleting one is a no-op. `kafka-reassign-partitions.sh` deletes
         // throttle settings this way.
@@ -193,31 +205,6 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
         }
         other => return Err((E::InvalidRequest, format!("Unsupported resource type: {other}"))),
     };
-    let mut wanted = wanted(requested, &given)?;
-    if wanted.len() > TOPIC_CONFIGS_MAX {
-        return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
-    }
-    for (name, value) in wanted.iter_mut().filter(|(name, value)| given.get(*name) != Some(value)) {
-        *value = match requested.kind {
-            TOPIC => read_topic_config(name, value).map_err(|message| (E::InvalidConfig, message))?,
-            _ => {
-                cluster::read(name, value, machine.feature_level().0).map_err(|message| (E::InvalidRequest, message))?
-            }
-        };
-    }
-    if requested.kind == TOPIC {
-        let checked = crate::api::resources::mirrors::check_settings(name, &wanted, machine);
-        let checked = checked.and_then(|()| registry::check_settings(name, &wanted, machine, of_node));
-        checked.map_err(|message| (E::PolicyViolation, message))?;
-    }
-    match requested.kind {
-        TOPIC => check_together(pairs(&wanted))
-            .and_then(|()| check_level(name, &wanted, machine))
-            .and_then(|()| tiering::check(name, &wanted, machine, of_node))
-            .map_err(|message| (E::InvalidConfig, message))?,
-        _ => cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
-            .map_err(|error| (E::InvalidRequest, error.to_string()))?,
-    }
     let names: BTreeSet<&String> = given.keys().chain(wanted.keys()).collect_tree();
     let changed = names.into_iter().filter(|name| given.get(*name) != wanted.get(*name));
     let change = |name: &String| ConfigChange {
@@ -228,26 +215,87 @@ fn changes(requested: &ResourceParams, machine: &Machine, of_node: &Values) -> R
     Ok(changed.map(change).collect())
 }
 
+/// Returns what is stored for a topic after the request.
+fn of_topic(
+    requested: &ResourceParams,
+    topic: &Topic,
+    machine: &Machine,
+    of_node: &Values,
+    members: usize,
+) -> Result<Values, (E, String)> {
+    let (name, stored, old_factor) = (topic.name.as_str(), &topic.configs, topic.replication_factor());
+    let own = declared::settings(stored);
+    let mut kept = if requested.replaces { Values::new() } else { own.clone() };
+    kept.extend(old_factor.map(|factor| (REPLICATION_FACTOR.to_owned(), factor.to_string())));
+    let mut wanted = wanted(requested, kept, stored)?;
+    let factor = match wanted.remove(REPLICATION_FACTOR) {
+        // A factor stays valid if the cluster shrinks below it.
+        Some(value) => replicas::read_factor(&value, members.max(old_factor.unwrap_or(0)))?,
+        None => None,
+    };
+    let spellings = declared::spellings(&wanted);
+    // An unchanged value may be one that only an earlier release took. A note's name is never valid.
+    let is_kept = |name: &String, value: &String| own.contains_key(name) && stored.get(name) == Some(value);
+    for (name, value) in wanted.iter_mut().filter(|(name, value)| !is_kept(name, value)) {
+        *value = read_topic_config(name, value).map_err(|message| (E::InvalidConfig, message))?;
+    }
+    crate::api::resources::mirrors::check_settings(name, &wanted, machine)
+        .and_then(|()| registry::check_settings(name, &wanted, machine, of_node))
+        .map_err(|message| (E::PolicyViolation, message))?;
+    check_together(pairs(&wanted))
+        .and_then(|()| check_level(name, &wanted, machine))
+        .and_then(|()| tiering::check(name, &wanted, machine, of_node))
+        .map_err(|message| (E::InvalidConfig, message))?;
+    if machine.feature_level() >= FeatureLevel::DECLARED {
+        wanted.extend(spellings);
+    }
+    wanted.extend(factor.and_then(|factor| replicas::note(name, factor, members, machine)));
+    wanted.extend(stored.get(declared::REASSIGNMENT).map(|sum| (declared::REASSIGNMENT.to_owned(), sum.clone())));
+    Ok(wanted)
+}
+
+/// Returns the cluster-wide settings after the request.
+fn of_cluster(
+    requested: &ResourceParams,
+    given: &Values,
+    machine: &Machine,
+    of_node: &Values,
+) -> Result<Values, (E, String)> {
+    let mut wanted = wanted(requested, if requested.replaces { Values::new() } else { given.clone() }, given)?;
+    for (name, value) in wanted.iter_mut().filter(|(name, value)| given.get(*name) != Some(value)) {
+        *value =
+            cluster::read(name, value, machine.feature_level().0).map_err(|message| (E::InvalidRequest, message))?;
+    }
+    cluster::check_together(pairs(of_node).chain(pairs(&wanted)))
+        .map_err(|error| (E::InvalidRequest, error.to_string()))?;
+    Ok(wanted)
+}
+
 fn pairs(values: &Values) -> impl Iterator<Item = (&str, &str)> {
     values.iter().map(|(name, value)| (name.as_str(), value.as_str()))
 }
 
-/// Returns the resource's settings after the operations.
-fn wanted(requested: &ResourceParams, given: &Values) -> Result<Values, (E, String)> {
-    let mut wanted = if requested.replaces { BTreeMap::new() } else { given.clone() };
-    let mut seen = BTreeSet::new();
-    for (name, operation, value) in &requested.operations {
+/// Applies the operations to `wanted`. List operations start from the stored values `given`.
+///
+/// A tool that sets an alias also deletes the name that DescribeConfigs has listed. The new value then counts.
+fn wanted(requested: &ResourceParams, mut wanted: Values, given: &Values) -> Result<Values, (E, String)> {
+    let (mut seen, mut set) = (BTreeSet::new(), BTreeSet::new());
+    for (typed, operation, value) in &requested.operations {
         let text = value.as_deref().unwrap_or_default();
         let (name, text) = &match requested.kind {
-            TOPIC => (topic_config_name(name), text.to_owned()),
-            _ => names::renamed(BROKER_NAMES, name, text),
+            TOPIC => (topic_config_name(typed), text.to_owned()),
+            _ => names::renamed(BROKER_NAMES, typed, text),
         };
         let value = value.as_ref().map(|_| text);
-        if !seen.insert(name.clone()) {
+        // The same happens to the factor if a node of an earlier release has listed it.
+        let is_repeated = !seen.insert(typed) && name != REPLICATION_FACTOR;
+        if is_repeated || *operation != DELETE && !set.insert(name.clone()) {
             return Err((E::InvalidRequest, "Error due to duplicate config keys".to_owned()));
         }
         if *operation == DELETE {
-            wanted.remove(name);
+            if !set.contains(name) {
+                wanted.remove(name);
+            }
             continue;
         }
         let Some(value) = value else {
@@ -259,6 +307,9 @@ fn wanted(requested: &ResourceParams, given: &Values) -> Result<Values, (E, Stri
             other => return Err((E::InvalidRequest, format!("Unknown operation type: {other}"))),
         };
         wanted.insert(name.clone(), value);
+    }
+    if wanted.keys().filter(|name| *name != REPLICATION_FACTOR).count() > TOPIC_CONFIGS_MAX {
+        return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
     }
     Ok(wanted)
 }
@@ -302,7 +353,8 @@ mod tests {
     fn changed(requested: ResourceParams) -> Result<Vec<String>, i16> {
         let given = [("retention.ms", "5"), ("cleanup.policy", "compact"), ("redpanda.x", "1")];
         let machine = sample::machine(&[("a", 1, &given)]);
-        let (_, planned) = plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine, &Values::new()).remove(0);
+        let (_, planned) =
+            plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine, &Values::new(), 3).remove(0);
         let one = |change: ConfigChange| match change.value {
             Some(value) => format!("{}={value}", change.name),
             None => change.name,
@@ -321,6 +373,17 @@ mod tests {
         assert_eq!(append, ok(&["cleanup.policy=compact,delete"]));
         assert_eq!(operations(&[("cleanup.policy", SUBTRACT, Some("compact"))]), ok(&["cleanup.policy="]));
         assert_eq!(operations(&[]), ok(&[]));
+    }
+
+    #[test]
+    fn a_replication_factor_that_a_release_stored_is_hidden_and_blocks_no_change() {
+        let machine = sample::machine(&[("a", 1, &[(REPLICATION_FACTOR, "many")])]);
+        assert_eq!(declared::settings(&machine.topics().named("a").unwrap().configs), Values::new());
+        let (set, delete) = ((REPLICATION_FACTOR, SET, Some("1")), (REPLICATION_FACTOR, DELETE, None));
+        let request = params(TOPIC, "a", false, &[set, ("retention.ms", SET, Some("6")), delete]);
+        let changes = changes(&request, &machine, &Values::new(), 3).unwrap();
+        let changes: Vec<_> = changes.iter().map(|change| (&*change.name, change.value.as_deref())).collect();
+        assert_eq!(changes, [(REPLICATION_FACTOR, None), ("retention.ms", Some("6"))], "and level 0 has no notes");
     }
 
     #[test]
@@ -366,7 +429,7 @@ mod tests {
         let brokers = changed(params(BROKER, "", false, &[("log.retention.ms", SET, Some("1"))]));
         assert_eq!(brokers, Ok(vec!["log.retention.ms=1".into()]));
         let twice = (0..2).map(|_| params(TOPIC, "a", false, &[("retention.ms", SET, Some("1"))])).collect();
-        let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]), &Values::new());
+        let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]), &Values::new(), 3);
         assert!(plan.iter().all(|(_, planned)| planned.as_ref().is_err_and(|fault| fault.code == 42)));
     }
 }

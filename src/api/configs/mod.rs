@@ -31,7 +31,7 @@ use crate::config::settings::Settings;
 use crate::log::LogStatus;
 use crate::state::configs::Configs;
 use crate::state::topics::Topics;
-use crate::types::settings::SettingType;
+use crate::types::settings::{SettingType, declared};
 
 /// Answers DescribeConfigs.
 ///
@@ -92,7 +92,8 @@ fn values(
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
             let unknown = || (E::UnknownTopicOrPartition, "This server does not host this topic-partition.".to_owned());
             let topic = topics.named(name).ok_or_else(unknown)?;
-            let mut values: Vec<_> = topic_values(&topic.configs, |name| of_brokers(configs, settings, name)).collect();
+            let given = declared::settings(&topic.configs);
+            let mut values: Vec<_> = topic_values(&given, |name| of_brokers(configs, settings, name)).collect();
             // Redpanda's names may have made it tiered. A tool that writes the description back must not undo that.
             if topic.tiering().is_on && tiering::is_on_at(&settings.running.read()) {
                 let enable = values.iter_mut().filter(|value| value.name == "remote.storage.enable");

@@ -4,8 +4,9 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError as E;
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, BrokerId};
 
+use super::redirect::Redirect;
 use super::session;
 use crate::api::metrics::{self, TopicMetrics};
 use crate::api::rules::access::THE_CLUSTER;
@@ -29,6 +30,8 @@ pub(super) struct PartitionParams {
     pub metrics: Option<Arc<TopicMetrics>>,
     /// The error that keeps the partition from being read, if any.
     pub refused: Option<E>,
+    /// The follower that the consumer should read it from.
+    pub redirect: Option<BrokerId>,
 }
 
 /// What holds for all partitions of a fetch.
@@ -38,7 +41,7 @@ pub(super) struct Conditions {
     /// A follower may serve this client.
     pub reads_here: bool,
     pub as_replica: bool,
-    pub is_redirected: bool,
+    pub redirect: Option<Redirect>,
     pub isolation: Isolation,
 }
 
@@ -51,7 +54,7 @@ pub(super) fn watch(
 ) -> Watched {
     let checked = || {
         // A redirect may be called off, so each fetch that has one counts as new.
-        let redirect = conditions.is_redirected.then(std::time::Instant::now);
+        let redirect = conditions.redirect.map(|_| std::time::Instant::now());
         let all = (conditions, redirect, call.version, call.api.reader.segments().changes().topic_changes());
         Checked {
             rights: (Arc::downgrade(&call.api.security()), Arc::downgrade(&call.api.rules())),
@@ -63,8 +66,11 @@ pub(super) fn watch(
     Watched::new(session, checked, partitions, |idle| {
         let mut reads = Vec::new();
         let planned = plan(call, idle, conditions, &mut reads);
-        let mut reads = reads.into_iter().map(|of| of.partition).filter(|_| !conditions.is_redirected);
-        planned.into_iter().map(|it| (it.named, it.wanted, it.refused.map_or_else(|| reads.next(), |_| None))).collect()
+        let mut reads = reads.into_iter().map(|of| of.partition);
+        let one = |it: PartitionParams| {
+            (it.named, it.wanted, it.refused.map_or_else(|| reads.next(), |_| None).filter(|_| it.redirect.is_none()))
+        };
+        planned.into_iter().map(one).collect()
     })
 }
 
@@ -77,7 +83,7 @@ pub(super) fn add_resumed(api: &Api, watched: &mut Watched, partitions: &mut Vec
     api.log.read(|machine| {
         for (named, wanted, of) in watched.resumed.drain(..) {
             let metrics = machine.topics().get(of.topic).map(|topic| metrics::of_topic(topic));
-            partitions.push(PartitionParams { named, wanted, metrics, refused: None });
+            partitions.push(PartitionParams { named, wanted, metrics, refused: None, redirect: None });
         }
     });
 }
@@ -91,12 +97,14 @@ struct TopicInfo {
     metrics: Arc<TopicMetrics>,
     /// The topic's codec is too new for the request's version.
     unsupported_codec: bool,
+    redirect: Option<BrokerId>,
 }
 
 impl TopicInfo {
-    fn of(topic: &Arc<Topic>, version: i16) -> Self {
+    fn of(topic: &Arc<Topic>, version: i16, redirect: Option<Redirect>) -> Self {
         let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
-        Self { id: topic.id, partitions: topic.partitions.len(), metrics: metrics::of_topic(topic), unsupported_codec }
+        let (metrics, redirect) = (metrics::of_topic(topic), redirect.and_then(|redirect| redirect.of(topic)));
+        Self { id: topic.id, partitions: topic.partitions.len(), metrics, unsupported_codec, redirect }
     }
 }
 
@@ -104,7 +112,7 @@ impl TopicInfo {
 pub(super) fn plan(
     call: &Call<'_>,
     requested: Vec<(Named, Wanted)>,
-    Conditions { role, reads_here, as_replica, .. }: Conditions,
+    Conditions { role, reads_here, as_replica, redirect, .. }: Conditions,
     reads: &mut Vec<FetchPartition>,
 ) -> Vec<PartitionParams> {
     let access = call.access(ApiKey::Fetch);
@@ -119,7 +127,7 @@ pub(super) fn plan(
         if topic.is_some_and(|topic| topic.is_being_restored()) {
             return Err(E::UnknownTopicOrPartition);
         }
-        Ok(topic.map(|topic| TopicInfo::of(topic, call.version)))
+        Ok(topic.map(|topic| TopicInfo::of(topic, call.version, redirect)))
     };
     let topics = call.api.log.read(|machine| {
         let mut topics: Vec<Result<Option<TopicInfo>, E>> = Vec::with_capacity(requested.len());
@@ -145,7 +153,8 @@ pub(super) fn plan(
         if let Ok(partition) = located {
             reads.push(FetchPartition { partition, from: wanted.from, bytes_max: wanted.bytes_max as usize });
         }
-        PartitionParams { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err() }
+        let redirect = topic.as_ref().and_then(|topic| topic.redirect).filter(|_| located.is_ok());
+        PartitionParams { named, wanted, metrics: topic.map(|topic| topic.metrics), refused: located.err(), redirect }
     };
     requested.into_iter().zip(topics).map(decide).collect()
 }

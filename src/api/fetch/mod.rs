@@ -27,6 +27,7 @@
 
 mod checks;
 mod encoder;
+mod redirect;
 mod session;
 
 use std::sync::Arc;
@@ -35,11 +36,11 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::fetch_response::NodeEndpoint;
-use kafka_protocol::messages::{ApiKey, BrokerId, FetchRequest};
+use kafka_protocol::messages::{ApiKey, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::connection::lockstep::Hold;
-use super::view::{PartitionRole, View, id, preferred_replica};
+use super::view::{PartitionRole, View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, errors, metrics};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
@@ -48,6 +49,7 @@ use crate::read::{Fetch, FetchPartition, Isolation, PartitionRead, ReadPiece, Re
 use crate::types::Offset;
 use checks::{Conditions, PartitionParams, ends_the_wait, plan};
 use encoder::{LEADER_HINTS, PartitionAnswer};
+use redirect::Redirect;
 
 /// First version with the consumer's rack.
 const RACKS: i16 = 11;
@@ -86,7 +88,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let mut context = ResponseContext {
         version,
         isolation: Isolation::of(request.isolation_level),
-        redirect: redirect(call.api, role, reads_here, rack),
+        redirects: false,
         follows: matches!(role, PartitionRole::Follows(_)),
         caught_up: true,
         certain: false,
@@ -95,23 +97,25 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             .then(|| call.api.cluster.view()),
     };
     let (mut fetch, isolation) = (limits(&call, &request, reads_here, began), context.isolation);
-    let conditions = Conditions { role, reads_here, as_replica, is_redirected: context.redirect.is_some(), isolation };
+    let redirect = redirect(call.api, role, reads_here, rack);
+    let conditions = Conditions { role, reads_here, as_replica, redirect, isolation };
     let watched = checks::watch(&call, &session, conditions, &mut partitions);
     let partitions = plan(&call, partitions, conditions, &mut fetch.partitions);
+    context.redirects = redirect.is_some() && partitions.iter().any(|partition| partition.redirect.is_some());
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
     let is_empty = fetch.partitions.is_empty() && !watched.has_idle();
     let mut requested = FetchParams { principal: call.caller.principal.clone(), session, watched, partitions };
     if ended {
         fetch.wait_max = Duration::ZERO;
     }
-    if is_empty || context.redirect.is_some() {
+    if is_empty || context.redirects {
         let looked_up = call.api.reader.look_up_stable(&fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
             metrics::fetch_answered(began.elapsed());
             context.read(call.api, role, &requested);
             return Ok(Reply::Now(respond(call.api.reader.sessions(), requested, looked_up, &context)));
         }
-        context.redirect = None;
+        context.redirects = false;
     }
     let api = call.api.clone();
     let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
@@ -206,8 +210,8 @@ fn is_behind(found: &PartitionRead, from: Offset) -> bool {
 struct ResponseContext {
     version: i16,
     isolation: Isolation,
-    /// The follower that the consumer should read from instead.
-    redirect: Option<BrokerId>,
+    /// The response has no records, and names the followers to read from.
+    redirects: bool,
     /// This node answers as a follower.
     follows: bool,
     /// False if this leader timed out waiting to apply what its followers may have applied.
@@ -239,13 +243,9 @@ impl ResponseContext {
     }
 }
 
-/// Returns the follower to which the leader redirects a consumer in `rack`, if any.
-fn redirect(api: &Api, role: PartitionRole, reads_here: bool, rack: &str) -> Option<BrokerId> {
-    if reads_here && matches!(role, PartitionRole::Leads(_)) {
-        preferred_replica(&api.cluster.status(), rack)
-    } else {
-        None
-    }
+/// Returns the followers to which the leader redirects a consumer in `rack`, if any.
+fn redirect(api: &Api, role: PartitionRole, reads_here: bool, rack: &str) -> Option<Redirect> {
+    if reads_here && matches!(role, PartitionRole::Leads(_)) { Redirect::to(rack, &api.cluster.status()) } else { None }
 }
 
 /// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or
@@ -376,7 +376,7 @@ fn answer(requested: &PartitionParams, read: Result<PartitionRead, E>, context: 
         last_stable_offset,
         log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start_offset.0),
         aborted: (context.isolation == Isolation::ReadCommitted).then_some(aborted),
-        preferred_replica: context.redirect.filter(|_| error.is_none()).map_or(-1, |replica| replica.0),
+        preferred_replica: requested.redirect.filter(|_| context.redirects && error.is_none()).map_or(-1, |to| to.0),
         leader: view.map(|view| (view.leader.0, view.leader_epoch)),
         batches,
     }

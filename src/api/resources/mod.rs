@@ -5,6 +5,7 @@ pub(crate) mod folders;
 pub(super) mod level;
 pub(super) mod mirrors;
 pub(super) mod registry;
+pub(super) mod replicas;
 pub(super) mod tiering;
 pub(super) mod values;
 

@@ -62,6 +62,7 @@ pub static APIS: &[ApiRow] = &[
         .writes()
         .needs_leader(Always),
     row(ApiKey::AlterPartitionReassignments, topics::reassignments::alter, rule!(cluster::alter_reassignments))
+        .writes()
         .needs_leader(Always),
     row(ApiKey::ListPartitionReassignments, topics::reassignments::list, rule!(cluster::list_reassignments)),
     row(ApiKey::OffsetDelete, groups::admin::delete_offsets, rule!(groups::delete_offsets)).writes(),

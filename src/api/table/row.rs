@@ -43,6 +43,10 @@ pub struct ApiRow {
 impl ApiRow {
     /// Serves a request, as far as its client is allowed to.
     pub(in crate::api) fn serve(&self, call: Call<'_>) -> Result<Reply, Malformed> {
+        // A removed node learns of no leader, and librdkafka asks no other node while this one answers.
+        if call.api.log.is_removed() {
+            return Ok(answered(None));
+        }
         // The ACLs may have changed. The client connects again, to this node or another.
         if self.key != ApiKey::ApiVersions && !call.api.log.is_current() && !call.api.has_fixed_rights(call.caller) {
             return Ok(answered(None));

@@ -72,7 +72,7 @@ pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
         Api::new(log, reader, settings)
     };
     let api = tokio::task::spawn_blocking(open).await.unwrap();
-    let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(1).with_replication_factor(1);
+    let topic = CreatableTopic::default().with_name(name("t")).with_num_partitions(1).with_replication_factor(-1);
     let create = m::CreateTopicsRequest::default().with_topics(vec![topic]);
     let created = async {
         loop {

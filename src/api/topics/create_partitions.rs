@@ -2,7 +2,7 @@
 //!
 //! - The count is the topic's new total, and must exceed the current one (INVALID_PARTITIONS). A conflict between
 //!   concurrent requests is refused when the entry is applied.
-//! - Every member replicates every partition, so a manual assignment is validated and then ignored, as in CreateTopics.
+//! - Every member replicates every partition, so a manual assignment only sets the topic's replication factor.
 //! - v2 is flexible. v3 allows throttling (KIP-599), but nothing is throttled.
 //! - `timeout_ms` is ignored. The proposal's own deadline is shorter than any practical timeout.
 
@@ -17,12 +17,12 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::{TOO_MANY_PARTITIONS, check_replicas, per_topic};
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, fault};
-use crate::api::resources::registry;
+use crate::api::resources::{registry, replicas};
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
-use crate::leader::request::Request;
+use crate::leader::request::{Request, Response};
 use crate::state::Machine;
-use crate::state::command::NewPartitions;
+use crate::state::command::{ConfigChange, NewPartitions};
 use crate::state::topics::PARTITIONS_MAX;
 use crate::types::Refusal;
 
@@ -48,7 +48,17 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&answered(plan), version));
     }
     let caller = Arc::clone(call.caller);
-    Ok(call.answer(Request::CreatePartitions(more), move |response| {
+    // The factors go first, because a client can repeat the request only until the partitions exist.
+    let changes = call.api.log.read(|machine| factor_changes(&request, &plan, machine, members.len()));
+    let changed = (!changes.is_empty()).then(|| call.submit(Request::AlterConfigs(changes)));
+    let grown = call.submit(Request::CreatePartitions(more));
+    Ok(Reply::later(async move {
+        let mut response = grown.await.ok()?;
+        if let Some(changed) = changed
+            && let Response::Refused(refusal) = changed.await.ok()?
+        {
+            response = Response::Refused(refusal);
+        }
         let mut results = per_topic(response, plan.len())?.into_iter();
         let decide = |(name, planned): (TopicName, Result<NewPartitions, Fault>)| {
             let planned = planned.and_then(|more| match results.next().unwrap_or(Err(Refusal::FateUnknown)) {
@@ -62,6 +72,21 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         };
         Some(encode(&answered(plan.into_iter().map(decide).collect()), version))
     }))
+}
+
+/// Returns the changes of the replication factor that the valid topics' assignments ask for.
+fn factor_changes(
+    request: &CreatePartitionsRequest,
+    plan: &Plan,
+    machine: &Machine,
+    members: usize,
+) -> Vec<ConfigChange> {
+    let changes = request.topics.iter().zip(plan).filter_map(|(asked, (_, planned))| {
+        let topic = machine.topics().get(planned.as_ref().ok()?.topic)?;
+        let factor = asked.assignments.iter().flatten().map(|assignment| assignment.broker_ids.len()).max()?;
+        replicas::change(topic, replicas::note(&topic.name, factor, members, machine)?)
+    });
+    changes.collect()
 }
 
 fn plan(request: &CreatePartitionsRequest, machine: &Machine, members: &[u64], api: &Api) -> Plan {

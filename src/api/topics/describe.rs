@@ -20,9 +20,11 @@ use uuid::Uuid;
 use crate::api::errors::told;
 use crate::api::resources::TOPIC_OPERATIONS;
 use crate::api::resources::faults::check_name;
+use crate::api::resources::replicas::Listing;
 use crate::api::view::View;
 use crate::api::{Call, Malformed, Reply};
 use crate::config::limits::DESCRIBED_PARTITIONS_MAX;
+use crate::log::LogStatus;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::TopicId;
@@ -34,12 +36,18 @@ use crate::types::trees::CollectTree;
 /// If the request cannot be decoded.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeTopicPartitionsRequest = call.decode("DescribeTopicPartitions")?;
-    let view = call.api.cluster.view();
-    let response = call.api.log.read(|machine| page(&request, machine, &view));
+    let status = call.api.cluster.status();
+    let view = call.api.cluster.view_of(&status);
+    let response = call.api.log.read(|machine| page(&request, machine, &view, &status));
     Ok(Reply::now(&response, call.version))
 }
 
-fn page(request: &DescribeTopicPartitionsRequest, machine: &Machine, view: &View) -> DescribeTopicPartitionsResponse {
+fn page(
+    request: &DescribeTopicPartitionsRequest,
+    machine: &Machine,
+    view: &View,
+    status: &LogStatus,
+) -> DescribeTopicPartitionsResponse {
     let from = request
         .cursor
         .as_ref()
@@ -54,7 +62,7 @@ fn page(request: &DescribeTopicPartitionsRequest, machine: &Machine, view: &View
         return all_invalid(&named, all);
     }
     let remaining = usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBED_PARTITIONS_MAX);
-    let mut page = Page { view, remaining, topics: Vec::new(), next: None };
+    let mut page = Page { view, listing: Listing::new(view, status), remaining, topics: Vec::new(), next: None };
     for name in named.range(from.0.as_str()..) {
         let first = if **name == *from.0 { usize::try_from(from.1).unwrap_or(0) } else { 0 };
         match machine.topics().named(name) {
@@ -93,6 +101,7 @@ fn unknown(name: &str) -> TopicOut {
 /// The page that is being built.
 struct Page<'a> {
     view: &'a View,
+    listing: Listing,
     /// How many more partitions fit.
     remaining: usize,
     topics: Vec<TopicOut>,
@@ -102,7 +111,7 @@ struct Page<'a> {
 
 impl<'a> Page<'a> {
     fn add(&mut self, topic: &'a Topic, id: TopicId, first: usize) {
-        let count = topic.partitions.len();
+        let (count, replicas) = (topic.partitions.len(), self.listing.of(topic));
         let behind = count.min(first.saturating_add(self.remaining));
         let number = |at: usize| i32::try_from(at).expect("partition numbers are i32");
         let partition = |at| {
@@ -110,11 +119,11 @@ impl<'a> Page<'a> {
                 .with_partition_index(number(at))
                 .with_leader_id(self.view.leader)
                 .with_leader_epoch(self.view.leader_epoch)
-                .with_replica_nodes(self.view.replicas.clone())
-                .with_isr_nodes(self.view.in_sync.clone())
+                .with_replica_nodes(replicas.all.clone())
+                .with_isr_nodes(replicas.in_sync.clone())
                 .with_eligible_leader_replicas(Some(Vec::new()))
                 .with_last_known_elr(Some(Vec::new()))
-                .with_offline_replicas(self.view.offline.clone())
+                .with_offline_replicas(replicas.offline.clone())
         };
         let partitions: Vec<PartitionOut> = (first..behind).map(partition).collect();
         self.remaining -= partitions.len();
@@ -150,7 +159,8 @@ mod tests {
             .with_topics(named.collect())
             .with_response_partition_limit(limit)
             .with_cursor(cursor);
-        let response = page(&request, &machine, &sample::view(&sample::status(3, Some(2))));
+        let status = sample::status(3, Some(2));
+        let response = page(&request, &machine, &sample::view(&status), &status);
         let mut bytes = whole(&encode(&response, 0));
         let read = DescribeTopicPartitionsResponse::decode(&mut bytes, 0).expect("own bytes are read");
         let topic = |topic: TopicOut| {
@@ -208,8 +218,9 @@ mod tests {
     fn describe_topic_partitions_lists_replicas_with_or_without_a_leader() {
         let machine = sample::machine(&[("a", 1, &[])]);
         let of = |leader| {
-            let view = sample::view(&sample::status(3, leader));
-            let topic = page(&DescribeTopicPartitionsRequest::default(), &machine, &view).topics.remove(0);
+            let status = sample::status(3, leader);
+            let view = sample::view(&status);
+            let topic = page(&DescribeTopicPartitionsRequest::default(), &machine, &view, &status).topics.remove(0);
             let part = topic.partitions.into_iter().next().expect("its partition");
             assert_eq!((topic.topic_id.is_nil(), topic.is_internal, part.error_code), (false, false, 0));
             assert_eq!((part.replica_nodes.len(), part.isr_nodes.len(), part.offline_replicas.len()), (3, 3, 0));

@@ -2,8 +2,8 @@
 //!
 //! - Each topic's name, counts, assignment and settings are validated separately, in request order. A conflict between
 //!   concurrent requests, such as two for one name, is refused when the entry is applied.
-//! - Every member replicates every partition. Any replication factor up to the number of members is accepted and means
-//!   all members. A manual assignment is validated, and only sets the partition count.
+//! - Every member replicates every partition, so the replication factor only decides how many Metadata lists. A manual
+//!   assignment is validated, and only sets the two counts. The setting `replication.factor` overrides either.
 //! - CreateTopics v4 accepts −1 for the default counts (KIP-464). The response adds the topic's settings in v5
 //!   (KIP-525) and its id in v7.
 //! - DeleteTopics v5 adds error messages, and v6 deletion by id (KIP-516). The schema registry's topic is deleted only
@@ -34,15 +34,15 @@ use uuid::Uuid;
 use super::resources::faults::{Fault, NOT_CONTROLLER, fault};
 use super::resources::level::check_level;
 use super::resources::values::{Value, of_brokers, topic_values};
-use super::resources::{registry, tiering};
+use super::resources::{registry, replicas, tiering};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
-use crate::state::command::NewTopic;
+use crate::state::command::{FeatureLevel, NewTopic};
 use crate::state::topics::PARTITIONS_MAX;
 use crate::types::acl::ERASE_REGISTRY_TAG;
-use crate::types::settings::{check_together, read_topic_config, topic_config_name};
+use crate::types::settings::{check_together, declared, read_topic_config, topic_config_name};
 use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId};
 use folders::NewFolders;
@@ -152,56 +152,52 @@ fn plan_one(
             format!("Topic '{name}' collides with existing topic: {}", other.name),
         );
     }
+    let invalid = |(error, message): (E, String)| fault(ApiKey::CreateTopics, error, message);
     let partitions = match assigned_partitions(topic, members) {
         Some(assigned) => assigned?,
-        None => counted_partitions(topic, settings.partitions(machine.configs()), members.len())?,
+        None if topic.num_partitions == -1 => settings.partitions(machine.configs()),
+        None => topic.num_partitions,
     };
-    if topic.configs.len() > TOPIC_CONFIGS_MAX {
-        return refuse(E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings."));
+    if partitions < 1 {
+        return refuse(E::InvalidPartitions, "Number of partitions was set to an invalid non-positive value.".into());
     }
-    let mut configs = Vec::new();
+    let assigned = topic.assignments.iter().map(|assignment| assignment.broker_ids.len()).max();
+    let mut factor = replicas::check_factor(topic.replication_factor, members.len()).map_err(invalid)?.or(assigned);
+    let mut configs = read_configs(topic, machine, settings).map_err(invalid)?;
+    if let Some(value) = configs.remove(declared::REPLICATION_FACTOR) {
+        factor = replicas::read_factor(&value, members.len()).map_err(invalid)?;
+    }
+    configs.extend(factor.and_then(|factor| replicas::note(&topic.name, factor, members.len(), machine)));
+    Ok(NewTopic { id: fresh_topic_id(), name: topic.name.to_string(), partitions, configs: Vec::from_iter(configs) })
+}
+
+/// Validates a topic's settings, and returns them as they are stored.
+fn read_configs(
+    topic: &CreatableTopic,
+    machine: &Machine,
+    settings: &ApiSettings,
+) -> Result<BTreeMap<String, String>, (E, String)> {
+    if topic.configs.len() > TOPIC_CONFIGS_MAX {
+        return Err((E::PolicyViolation, format!("More than {TOPIC_CONFIGS_MAX} settings.")));
+    }
+    let invalid = |message| (E::InvalidConfig, message);
+    let (mut given, mut wanted) = (BTreeMap::new(), BTreeMap::new());
     for config in &topic.configs {
         let name = topic_config_name(&config.name);
         let Some(value) = config.value.as_ref().map(ToString::to_string) else {
-            return refuse(E::InvalidConfig, format!("Null value not supported for topic configs: {name}"));
+            return Err(invalid(format!("Null value not supported for topic configs: {name}")));
         };
-        match read_topic_config(&name, &value) {
-            Ok(value) => configs.push((name, value)),
-            Err(message) => return refuse(E::InvalidConfig, message),
-        }
+        wanted.insert(name.clone(), read_topic_config(&name, &value).map_err(invalid)?);
+        given.insert(name, value);
     }
-    let wanted = configs.iter().cloned().collect_tree();
-    let check_tiering = |()| tiering::check(&topic.name, &wanted, machine, &settings.running.read());
-    let checked = check_together(configs.iter().map(|(name, value)| (name.as_str(), value.as_str())));
-    if let Err(message) = checked.and_then(|()| check_level(&topic.name, &wanted, machine)).and_then(check_tiering) {
-        return refuse(E::InvalidConfig, message);
+    check_together(wanted.iter().map(|(name, value)| (name.as_str(), value.as_str())))
+        .and_then(|()| check_level(&topic.name, &wanted, machine))
+        .and_then(|()| tiering::check(&topic.name, &wanted, machine, &settings.running.read()))
+        .map_err(invalid)?;
+    if machine.feature_level() >= FeatureLevel::DECLARED {
+        wanted.extend(declared::spellings(&given));
     }
-    Ok(NewTopic { id: fresh_topic_id(), name: topic.name.to_string(), partitions, configs })
-}
-
-/// Validates the counts of a topic without a manual assignment, and returns its partition count.
-fn counted_partitions(topic: &CreatableTopic, default_partitions: i32, members: usize) -> Result<i32, Fault> {
-    let refuse = |error, message: String| Err(fault(ApiKey::CreateTopics, error, message));
-    let partitions = if topic.num_partitions == -1 { default_partitions } else { topic.num_partitions };
-    if partitions < 1 {
-        let message = "Number of partitions was set to an invalid non-positive value.";
-        return refuse(E::InvalidPartitions, message.into());
-    }
-    match topic.replication_factor {
-        -1 => Ok(partitions),
-        factor if factor < 1 => {
-            let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-            refuse(E::InvalidReplicationFactor, message.into())
-        }
-        factor if usize::from(factor.unsigned_abs()) > members => {
-            let message = format!(
-                "Unable to replicate the partition {factor} time(s): The target replication factor of {factor} cannot be \
-                 reached because only {members} broker(s) are registered."
-            );
-            refuse(E::InvalidReplicationFactor, message)
-        }
-        _ => Ok(partitions),
-    }
+    Ok(wanted)
 }
 
 /// Validates a manual assignment and returns its partition count, or None if there is no assignment.
@@ -313,8 +309,8 @@ fn created_one(
                 .with_config_source(value.source)
         };
         out.num_partitions = topic.partitions;
-        out.replication_factor = i16::try_from(members).unwrap_or(i16::MAX);
-        out.configs = Some(topic_values(&configs, of_brokers).map(one).collect());
+        out.replication_factor = i16::try_from(declared::factor(&configs).unwrap_or(members)).unwrap_or(i16::MAX);
+        out.configs = Some(topic_values(&declared::settings(&configs), of_brokers).map(one).collect());
     }
     out
 }

@@ -74,6 +74,9 @@ pub trait Cluster {
     fn delete_records(&mut self, of: Partition, below: i64);
     /// Changes settings of a topic, or of the cluster. Returns false if they are refused as invalid.
     fn set(&mut self, topic: Option<&'static str>, settings: &str) -> bool;
+    /// Gives a topic the replication factor 1.
+    fn declare_one_replica(&mut self, topic: &'static str);
+    fn has_one_replica(&mut self, topic: &'static str) -> bool;
     fn set_acls(&mut self, is_on: bool);
     fn has_acls(&mut self) -> bool;
     /// Registers schemas at these nodes, and checks that each has all so far. Simulated nodes have no registry.

@@ -19,6 +19,8 @@ pub(super) struct Walk<'a> {
     /// Whether the store has lost objects since the leader last had to audit it.
     pub is_store_damaged: bool,
     pub has_acls: bool,
+    /// The topic that was given one replica. No later step may change that.
+    pub declared: Option<&'static str>,
     pub linked: Linked,
     /// The member that is down.
     lagging: Option<usize>,
@@ -34,6 +36,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
         settings,
         is_store_damaged: false,
         has_acls: false,
+        declared: None,
         linked: Linked::default(),
         lagging: None,
     };
@@ -45,6 +48,9 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.cluster.wait(EVICTION_MS);
     for (step, link) in plan.steps.iter().zip(&plan.link) {
         walk.use_registry();
+        if walk.settings.is_upgraded && walk.declared.replace(TOPICS[0]).is_none() {
+            walk.cluster.declare_one_replica(TOPICS[0]);
+        }
         walk.use_link(*link);
         walk.cluster.use_clients();
         walk.cluster.note(&format!("step {step:?}"));

@@ -30,6 +30,8 @@ impl FeatureLevel {
     pub(crate) const LINK: Self = Self(2);
     /// What keeps ids, epochs and offsets valid for clients that run through a promotion or a restore.
     pub(crate) const MOVES: Self = Self(3);
+    /// The notes on how a topic was declared.
+    pub(crate) const DECLARED: Self = Self(3);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::MOVES;
 }

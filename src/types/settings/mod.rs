@@ -5,6 +5,7 @@
 //! names that Kafka and Redpanda know.
 
 mod broker_table;
+pub(crate) mod declared;
 pub(crate) mod names;
 mod reading;
 mod topic_table;

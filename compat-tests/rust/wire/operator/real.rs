@@ -145,6 +145,15 @@ impl Cluster for Site {
         is_set.unwrap_or_else(set)
     }
 
+    fn declare_one_replica(&mut self, topic: &'static str) {
+        // The feature level may not have risen yet.
+        until("one replica", || self.set(Some(topic), "replication.factor=1") && self.has_one_replica(topic));
+    }
+
+    fn has_one_replica(&mut self, topic: &'static str) -> bool {
+        crate::declared::replicas(&mut self.client(), topic).len() == 1
+    }
+
     fn set_acls(&mut self, is_on: bool) {
         let admin = &self.machines[self.leader()].admin;
         self.must(&format!(

@@ -299,3 +299,15 @@ fn a_restore_stores_only_whole_batches_in_order_and_only_in_a_topic_that_was_cre
     assert_eq!([5, 9].map(|offset| copy("closed", &at(offset))), [Ok(()); 2]);
     assert_eq!((site.listed(("closed", 0), -1), committed()), (6, (0, -1)));
 }
+
+#[test]
+fn a_restored_topic_has_its_declared_factor_and_spellings() {
+    let mut site = Site::with_topic("replication.factor=1 compression.type=none");
+    site.delete_topic(TOPIC);
+    site.run("topic restore orders --from store").unwrap();
+    site.start(1, BOTH, &[0]);
+    site.add(1);
+    assert!(site.has_one_replica(TOPIC));
+    let codec = crate::settings::described(&mut site.client(), crate::requests::TOPIC, TOPIC, "compression.type");
+    assert_eq!(codec, "none");
+}

@@ -30,9 +30,9 @@ fn every_default_topic_config_of_kafka_and_redpanda_is_accepted() {
         let configs: Vec<_> = lines.map(|line| line.split_once('=').unwrap()).collect();
         let (topic, mut client) = (broker.topic_with(1, &configs), broker.connect());
         assert_eq!(produced(&mut client, &topic, "a").error_code, 0);
-        for (name, value) in &configs {
-            let unlimited = (*name == "delete.retention.ms" && *value == "-1").then_some("9223372036854775807");
-            assert_eq!(described(&mut client, TOPIC, &topic, name), unlimited.unwrap_or(value), "{name}");
+        // As in Redpanda, the factor is not listed as a setting.
+        for (name, value) in configs.iter().filter(|(name, _)| *name != "replication.factor") {
+            assert_eq!(described(&mut client, TOPIC, &topic, name), *value, "{name}");
         }
         count += configs.len();
     }

@@ -5,6 +5,7 @@
 //!   leader changes, both connections are closed and the client reconnects.
 //! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
 //!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
+//!   A topic with a replication factor still lists that many ids, beginning with this node's.
 //! - Without security settings, the leader sees this node's address as the client's host.
 
 use bytes::{Buf, Bytes};
@@ -116,26 +117,28 @@ pub fn named_alone(mut answer: Bytes, key: ApiKey, version: i16, view: &View) ->
             response.controller_id = me;
         }
         for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            name_alone(me, &mut partition.leader_id, [&mut partition.replica_nodes, &mut partition.isr_nodes]);
-            partition.offline_replicas.clear();
+            let lists = [&mut partition.replica_nodes, &mut partition.isr_nodes, &mut partition.offline_replicas];
+            name_as_leader(me, &mut partition.leader_id, lists);
         }
         encode(&response, version)
     } else {
         let mut response = DescribeTopicPartitionsResponse::decode(&mut answer, version).ok()?;
         for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            name_alone(me, &mut partition.leader_id, [&mut partition.replica_nodes, &mut partition.isr_nodes]);
-            partition.offline_replicas.clear();
+            let lists = [&mut partition.replica_nodes, &mut partition.isr_nodes, &mut partition.offline_replicas];
+            name_as_leader(me, &mut partition.leader_id, lists);
         }
         encode(&response, version)
     })
 }
 
-fn name_alone(me: BrokerId, leader: &mut BrokerId, replicas: [&mut Vec<BrokerId>; 2]) {
+/// Exchanges this node with the first replica in the lists of all, in-sync and offline replicas.
+fn name_as_leader(me: BrokerId, leader: &mut BrokerId, lists: [&mut Vec<BrokerId>; 3]) {
     if leader.0 >= 0 {
         *leader = me;
     }
-    for replicas in replicas {
-        *replicas = vec![me];
+    let first = lists[0].first().copied().unwrap_or(me);
+    for replica in lists.into_iter().flatten().filter(|replica| [me, first].contains(replica)) {
+        *replica = if *replica == me { first } else { me };
     }
 }
 

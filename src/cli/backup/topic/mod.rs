@@ -28,7 +28,7 @@ use crate::disk::{Disk, RealDisk};
 use crate::log::offline::restore::deletion::{LastSeen, Search};
 use crate::log::offline::restore::{RestoreOptions, RestoreReport, Tiered, Until};
 use crate::types::restore::{RESTORE_STATE, RestoreState};
-use crate::types::settings::check_topic_config;
+use crate::types::settings::{check_topic_config, declared};
 use crate::types::{Term, TopicId};
 use restored::{Content, Restored};
 
@@ -182,16 +182,23 @@ impl RestoreTopicArgs {
         Ok(seen)
     }
 
-    /// Creates the topic with its own settings, closed to other clients.
+    /// Creates the topic with its own settings and replication factor, closed to other clients.
     ///
     /// The cluster's default policy may compact by now, which is refused for a tiered topic. The topic then gets its
     /// old policy without compaction, so it loses no record that it would have kept.
     fn create(&self, bootstrap: &str, from: &Restored, state: RestoreState) -> Fallible<()> {
-        let (name, mut client, mut settings) = (self.target(), Client::leader(bootstrap)?, from.topic.configs.clone());
+        let (name, mut client) = (self.target(), Client::leader(bootstrap)?);
+        let mut settings = declared::settings(&from.topic.configs);
+        let factor = from.topic.replication_factor().and_then(|factor| i16::try_from(factor).ok()).unwrap_or(-1);
         settings.extend(self.config.iter().cloned().chain([(RESTORE_STATE.to_owned(), state.to_string())]));
         let mut create = |settings: &Settings| {
             let (partitions, config) = (from.topic.partitions.len() as i32, &Vec::from_iter(settings.clone()));
-            topics::create_one(&mut client, name, &NewTopic { partitions, replicas: -1, config }).map(|it| it.0)
+            let mut with = |replicas| topics::create_one(&mut client, name, &NewTopic { partitions, replicas, config });
+            match with(factor)?.0 {
+                // This cluster has fewer nodes.
+                outcome if outcome.code == ResponseError::InvalidReplicationFactor.code() => with(-1).map(|it| it.0),
+                outcome => Ok(outcome),
+            }
         };
         let is_invalid = |outcome: &Outcome| outcome.code == ResponseError::InvalidConfig.code();
         let mut outcome = create(&settings)?;

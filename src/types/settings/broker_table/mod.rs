@@ -70,7 +70,7 @@ const UP_TO_K: &[Setting] = &[
         Int,
         Some("1"),
         AtLeast(1),
-        "Default replication factor of a new topic. Every node stores every topic regardless.",
+        "The number of nodes: a topic that is created without a replication factor lists all voters.",
     ),
     setting("delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted."),
     setting("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), "Size limit of a Fetch response."),

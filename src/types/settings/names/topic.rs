@@ -9,7 +9,7 @@ const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 pub(crate) const TOPIC_NAMES: &[Row] = &[
     ("internal.segment.bytes", Alias("segment.bytes")),
     ("flush.bytes write.caching", Holds("every acknowledged write is already on disk")),
-    ("replication.factor", Holds("every node stores every topic")),
+    ("replication.factor", Holds("it changes how many replicas Metadata lists, and is not listed as a setting")),
     (
         "message.format.version message.downconversion.enable",
         Holds("records are stored and served in format 2, and never converted"),
