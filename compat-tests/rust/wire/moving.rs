@@ -1,5 +1,6 @@
 //! Nodes that restart on other ports: the cluster keeps working, and clients get the new addresses.
 
+mod deploy;
 mod rpk;
 
 use kafka_protocol::messages::TopicName;
