@@ -88,6 +88,17 @@ fn change(what: &str, already: i16, mut ask: impl FnMut() -> Option<i16>) {
     });
 }
 
+#[test]
+fn a_removed_node_closes_its_clients_connections() {
+    let Some(cluster) = Cluster::start(&[]) else { return };
+    let (node, versions) = (cluster.await_leader(), m::ApiVersionsRequest::default());
+    let mut client = cluster.connect(node).expect("it runs");
+    assert!(client.ask(&versions, 0).is_some());
+    command(&cluster, node % 3 + 1, &["remove", &node.to_string()]).until_ok();
+    until("it closes the old connection", || client.ask(&versions, 0).is_none());
+    until("it closes a new one", || cluster.metadata(node, None).is_none());
+}
+
 /// Sends the requests that `kafka-metadata-quorum` sends for `remove-controller` and `add-controller`.
 #[test]
 fn remove_raft_voter_and_add_raft_voter_replace_a_voter() {

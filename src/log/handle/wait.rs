@@ -31,6 +31,11 @@ impl Log {
         self.serving().is_some() || (self.is_caught_up() && peers.elections().was_in_sync_within(CURRENT_FOR))
     }
 
+    /// Returns whether this node knows that it was removed from its cluster.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.node.peers.is_removed()
+    }
+
     /// Returns at once if this node knows a membership, and otherwise waits until it has caught up. A node with an
     /// empty directory would advertise only itself, and clients would forget the other brokers.
     pub async fn introduced(&self) {
