@@ -107,6 +107,12 @@ pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
     } else if matches.get_one::<String>("bootstrap").is_some_and(|addresses| asks_for_tls(addresses)) {
         login.tls.get_or_insert(true);
     }
+    // A secret from a file ends in a line break, which a node drops from its first user's password.
+    if let (Some(user), Some(password)) = (&login.user, &mut login.password)
+        && std::env::var("RP_BOOTSTRAP_USER").is_ok_and(|first| first == format!("{user}:{password}"))
+    {
+        password.truncate(password.trim_end_matches(['\r', '\n']).len());
+    }
     for text in [&mut login.user, &mut login.password, &mut login.sasl_mechanism] {
         text.take_if(|text| text.is_empty());
     }
