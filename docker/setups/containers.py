@@ -24,7 +24,7 @@ class Spec:
     user: str | None = None
     environment: dict[str, str] = field(default_factory=dict)
     aliases: list[str] = field(default_factory=list)
-    # The port on 127.0.0.1 for each published port.
+    # The port on 127.0.0.1 for each published port. Without an engine, a free one replaces 0.
     ports: dict[int, int] = field(default_factory=dict)
     # SOURCE:TARGET[:ro], where the source is an absolute path or the name of a volume.
     volumes: list[str] = field(default_factory=list)

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from containers import Docker, Runtime
+from modules import PROGRAMS
 from processes import Processes
 from setups import SETUPS
 
@@ -55,9 +56,12 @@ def main() -> int:
         parser.error(f"no set-up is called {', '.join(unknown)}; there are {', '.join(SETUPS)}")
     if args.here:
         return run_here(args.names[0], args.dir, args.image)
+    names = dict.fromkeys(args.names or SETUPS)
+    # The namespaces reach no package registry.
+    for name in names.keys() & PROGRAMS:
+        PROGRAMS[name]()
     # In an engine, the set-ups publish the same ports.
     with ThreadPoolExecutor(1 if args.image else AT_ONCE) as pool:
-        names = dict.fromkeys(args.names or SETUPS)
         results = list(pool.map(lambda name: run_apart(name, args.dir, args.image), names))
     how = "in a Docker engine" if args.image else "as processes in namespaces: no Docker engine answers"
     print(f"setups: {sum(results)} passed, {results.count(False)} failed ({how})")

@@ -73,10 +73,11 @@ class Process:
         run(*self.enter, "sh", "-ec", inside)
         for inner, outer in spec.ports.items():
             listener = socket.create_server(("127.0.0.1", outer))
+            spec.ports[inner] = listener.getsockname()[1]
             threading.Thread(target=publish, args=(listener, (self.address, inner)), daemon=True).start()
 
     def spawn(self, command: list[str], output: Any) -> subprocess.Popen[bytes]:
-        user, group = (self.spec.user or instruction("USER")).split(":")
+        user, group = (self.spec.user or instruction("USER")).replace("root", "0").split(":")
         enter = [*self.enter, f"--root={self.root}", f"--wd={self.root}", f"--setuid={user}", f"--setgid={group}"]
         variables = {"PATH": PATH, "HOSTNAME": self.spec.name, **self.spec.environment}
         return subprocess.Popen(
@@ -117,12 +118,12 @@ class Process:
     def put_archive(self, path: str, data: io.BytesIO) -> bool:
         # Each file appears whole, because a script in the container may be waiting for it.
         with tarfile.open(fileobj=data) as tar:
-            for entry in tar:
+            for entry in (it for it in tar if not it.isdir()):
                 content, partial = tar.extractfile(entry), self.root / "tmp" / ".partial"
                 assert content, f"{entry.name} is no file"
                 partial.write_bytes(content.read())
                 partial.chmod(entry.mode)
-                partial.rename(self.root / path.lstrip("/") / entry.name)
+                partial.rename(self.root / path.lstrip("/") / entry.name.lstrip("/"))
         return True
 
 
@@ -158,6 +159,9 @@ class Processes(Runtime):
         for name in "bin", "sbin", "lib", "lib64":
             (root / name).symlink_to(f"usr/{name}")
         (root / "etc/nsswitch.conf").write_text("hosts: files\n")
+        # Debian's awk is a link into this folder.
+        (root / "etc/alternatives").mkdir(exist_ok=True)
+        (root / "etc/alternatives/awk").symlink_to(Path("/usr/bin/awk").resolve())
         if not hosts.exists():
             hosts.write_text("127.0.0.1 localhost\n")
         run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={self.files}/usr:/usr", root / "usr")

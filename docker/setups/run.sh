@@ -2,8 +2,9 @@
 # Runs set-ups that were written for Redpanda on Katomic's image for them, and commits a transaction in each.
 # usage: docker/setups/run.sh [SETUP...]      KATOMIC_BIN=path does not build
 #
-# It uses a Docker engine if one answers, and then needs the ports 8081, 8082, 9092, 19092, 29092 and 39092. Otherwise
-# it needs root, and runs the image's files and entry points as processes, in namespaces that end with the run.
+# It uses a Docker engine if one answers, and then needs the ports 8081, 8082, 9092, 19092, 29092, 39092 and 49092.
+# Otherwise it needs root, and runs the image's files and entry points as processes, in namespaces of its own.
+# The modules of Testcontainers need Go, Java with Maven, and Node.js.
 # The last line is `setups: N passed, N failed (...)`.
 set -euo pipefail
 . "$(dirname "$0")/../../compat-tests/lib.sh"
@@ -12,6 +13,7 @@ here=$ROOT/docker/setups
 
 need openssl "apt-get install openssl"
 python=$(venv_of "$here")
+export PYTHONPATH=$ROOT/scripts/lib
 
 dir=$(mktemp -d "${TMPDIR:-/tmp}/katomic-setups.XXXXXX")
 tag=

@@ -1,83 +1,26 @@
 """The set-ups. Each starts as its users start it, and is then checked for what its files ask for."""
 
-import json
 import re
-import shlex
-import subprocess
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
-from unittest import mock
 
+from checks import (
+    TOPIC,
+    await_line,
+    commits_a_transaction,
+    from_outside,
+    has_no_http_ports,
+    registers_a_schema,
+    scram,
+    shows,
+    uses_the_proxy,
+)
 from compose import Compose
-from confluent_kafka import Consumer, Producer, TopicPartition
-from containers import WITHIN_SECONDS, Container, Runtime, Spec, copy, shell, until
-from processes import Processes
+from containers import WITHIN_SECONDS, Runtime, Spec, copy, shell, until
+from helm import helm, helm_mistakes, helm_sasl
+from modules import quarkus, testcontainers_go, testcontainers_java, testcontainers_node, testcontainers_python
 
 HERE = Path(__file__).parent
-OUTSIDE = "localhost:19092"
-TOPIC = "checked"
-
-
-def commits_a_transaction(bootstrap: str = OUTSIDE, settings: dict[str, str] | None = None) -> None:
-    """Aborts one transaction and commits another from outside the containers, and reads only the second."""
-    common: dict[str, Any] = {"bootstrap.servers": bootstrap, "broker.address.family": "v4", **(settings or {})}
-    producer = Producer({**common, "transactional.id": "setups", "topic.metadata.refresh.fast.interval.ms": 50})
-    producer.init_transactions(WITHIN_SECONDS)
-    producer.list_topics(TOPIC, WITHIN_SECONDS)
-    for value, end in (b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction):
-        producer.begin_transaction()
-        producer.produce(TOPIC, value, key=b"key", partition=0)
-        assert producer.flush(WITHIN_SECONDS) == 0
-        end(WITHIN_SECONDS)
-    consumer = Consumer({**common, "group.id": "setups", "isolation.level": "read_committed"})
-    consumer.assign([TopicPartition(TOPIC, 0, 0)])
-    record = consumer.poll(WITHIN_SECONDS)
-    assert record is not None and record.value() == b"committed", record and (record.error(), record.value())
-    consumer.close()
-
-
-def shows(container: Container, script: str, *patterns: str) -> None:
-    output = shell(container, script)
-    for pattern in patterns:
-        assert re.search(pattern, output, re.MULTILINE), f"`{script}` does not print {pattern}:\n{output}"
-
-
-def registers_a_schema(container: Container, flags: str = "") -> None:
-    create = f"rpk registry schema create {TOPIC}-value --schema /tmp/value.avsc {flags}"
-    shows(container, f"""echo '"string"' >/tmp/value.avsc && {create}""", f"^{TOPIC}-value +1 +1 +AVRO$")
-
-
-def uses_the_proxy(container: Container, advertised: str = "http://localhost:8082", flags: str = "") -> None:
-    """Produces a record, and reads it through a consumer instance at the address that the proxy names."""
-
-    def curl(url: str, body: object = None, kind: str = "v2") -> Any:
-        data = ["-H", f"Content-Type: application/vnd.kafka.{kind}+json", "-d", json.dumps(body)] if body else []
-        return json.loads(shell(container, f"curl -sS --fail-with-body {flags} {shlex.join([url, *data])}") or "null")
-
-    local = f"{advertised.split(':')[0]}://localhost:8082"
-    settings = {"name": "a", "format": "json", "auto.offset.reset": "latest"}
-    instance = curl(f"{local}/consumers/web", settings)["base_uri"]
-    assert instance == f"{advertised}/consumers/web/instances/a", instance
-    curl(f"{instance}/subscription", {"topics": [TOPIC]})
-    curl(f"{local}/topics/{TOPIC}", {"records": [{"key": "k", "value": {"by": "proxy"}}]}, "json.v2")
-    assert [record["value"] for record in curl(f"{instance}/records?timeout=30000")] == [{"by": "proxy"}]
-
-
-def from_outside(url: str) -> Any:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=WITHIN_SECONDS) as response:
-        return json.load(response)
-
-
-def has_no_http_ports(container: Container) -> None:
-    for port in 8081, 8082:
-        # curl's exit code for a refused connection.
-        shows(container, f"curl -s localhost:{port}/status/ready || echo $?", "^7$")
-
-
-def await_line(container: Container, line: str) -> None:
-    until(f"the log has `{line}`", lambda: line.encode() in container.logs(), container)
 
 
 def no_arguments(runtime: Runtime) -> None:
@@ -147,8 +90,7 @@ def init_job(runtime: Runtime) -> None:
 
 def sasl(runtime: Runtime) -> None:
     broker = Compose(runtime, "sasl").up()["redpanda"]
-    login = {"sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "app", "sasl.password": "app-password"}
-    commits_a_transaction(settings={"security.protocol": "SASL_PLAINTEXT", **login})
+    commits_a_transaction(settings=scram("app", "app-password", bits=512))
     topics = shell(broker, "rpk topic list --user app --password app-password --sasl-mechanism SCRAM-SHA-512")
     assert TOPIC in topics and "secret" not in topics, topics
     shows(broker, "! rpk topic list", "secured")
@@ -165,79 +107,33 @@ def mounted_file(runtime: Runtime) -> None:
     has_no_http_ports(broker)
 
 
-def helm(runtime: Runtime) -> None:
-    compose = Compose(runtime, "helm")
-    certificates = compose.folder / "certificates"
-    certificates.mkdir()
-    names = ",".join(["DNS:localhost", *(f"DNS:redpanda-{n}.redpanda.test" for n in range(3))])
-    for arguments in (
-        "-subj /CN=ca -keyout ca.key -out ca.crt",
-        "-subj /CN=redpanda -keyout tls.key -out tls.crt -CA ca.crt -CAkey ca.key "
-        f"-addext basicConstraints=CA:FALSE -addext subjectAltName={names}",
-    ):
-        command = f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes {arguments}"
-        subprocess.run(command.split(), cwd=certificates, check=True, capture_output=True)
-    (certificates / "tls.key").chmod(0o644)
-    broker = compose.up()["redpanda-2"]
-    shows(broker, "rpk cluster health", r"All nodes: +\[\d+ \d+ \d+\]")
-    shows(broker, f"rpk topic create {TOPIC}; rpk topic describe {TOPIC}", "^PARTITIONS +2$", "^REPLICAS +3$")
-    commits_a_transaction(settings={"security.protocol": "SSL", "ssl.ca.location": str(certificates / "ca.crt")})
-    # On a node with TLS, these listeners need a login unless they say otherwise.
-    shows(broker, "! rpk registry subject list", "needs a login")
-    shell(broker, "rpk security user create app -p app-password")
-    registers_a_schema(broker, "-X user=app -X pass=app-password")
-    flags = "--cacert /etc/tls/certs/default/ca.crt -u app:app-password"
-    uses_the_proxy(broker, "https://redpanda-2.redpanda.test.:8082", flags)
+def entry_script(runtime: Runtime) -> None:
+    broker = Compose(runtime, "entry-script").up()["redpanda"]
+    shows(broker, "redpanda --version; /opt/redpanda/bin/redpanda --version; /opt/redpanda/bin/rpk version", "^rpk ")
+    shows(broker, "rpk cluster config get auto_create_topics_enabled", "^false$")
+    shell(broker, f"rpk topic create {TOPIC}")
+    commits_a_transaction()
+    broker.stop()
+    assert broker.wait(timeout=WITHIN_SECONDS)["StatusCode"] == 0
 
 
-def testcontainers_java(runtime: Runtime) -> None:
-    folder = HERE / "testcontainers-java"
-    command = ["redpanda", "start", "--mode=dev-container", "--smp=1", "--memory=1G"]
-    broker = runtime.create(Spec("redpanda", ["/entrypoint-tc.sh"], command, user="0:0", ports={9092: 19092}))
-    copy(broker, folder / "entrypoint.sh", "/entrypoint-tc.sh", 0o700)
+def quickstart(runtime: Runtime) -> None:
+    last, login = Compose(runtime, "quickstart").up()["redpanda-2"], "-X user=chief -X pass=pw"
+    health = ["rpk", "cluster", "health", *login.split()]
+    until("all three are members", lambda: re.search(rb"All nodes: +\[\d+ \d+ \d+\]", last.exec_run(health)[1]), last)
+    shows(last, f"rpk topic list {login}; rpk registry subject list {login}", "^orders ", "^order$")
+    commits_a_transaction(settings=scram("chief", "pw"))
+
+
+def testcontainers_dotnet(runtime: Runtime) -> None:
+    """Replays the module's steps."""
+    command = ["until [ -f /start.sh ]; do sleep 0.1; done; /start.sh"]
+    broker = runtime.create(Spec("redpanda", ["/bin/sh", "-c"], command, ports={9092: 19092, 8081: 8081}))
     broker.start()
-    copy(broker, folder / "bootstrap.yaml", "/etc/redpanda/.bootstrap.yaml", 0o700)
-    copy(broker, folder / "redpanda.yaml", "/etc/redpanda/redpanda.yaml", 0o700)
-    await_line(broker, "Successfully started Redpanda!")
-    commits_a_transaction(f"PLAINTEXT://{OUTSIDE}")
-    shell(broker, "test -f /var/lib/redpanda/data/node.json")
-    registers_a_schema(broker)
-    uses_the_proxy(broker)
-
-
-def quarkus(runtime: Runtime) -> None:
-    script = "/var/lib/redpanda/redpanda.sh"
-    command = ["-c", f"while [ ! -x {script} ]; do sleep 0.1; done; sleep 0.1; {script}"]
-    broker = runtime.create(Spec("kafka", ["sh"], command, ports={9092: 19092}))
-    broker.start()
-    copy(broker, HERE / "quarkus/start.sh", script, 0o777)
+    copy(broker, HERE / "modules/dotnet.sh", "/start.sh", 0o755)
     await_line(broker, "Started Kafka API server")
     commits_a_transaction()
-    uses_the_proxy(broker)
-
-
-def testcontainers_python(runtime: Runtime) -> None:
-    """Uses the module itself, with its start script and its wait. Without an engine, only its client is replaced."""
-    from testcontainers.community.kafka import RedpandaContainer
-    from testcontainers.core import container as core
-
-    if isinstance(runtime, Processes):
-        ports = {9092: 19092, 8081: 8081}
-
-        def create(_image: str, command: str, entrypoint: str, **_rest: object) -> Container:
-            return runtime.create(Spec("redpanda", [entrypoint], shlex.split(command), ports=ports))
-
-        client = mock.Mock(create=create, start=lambda container: container.start())
-        mock.patch.object(core, "DockerClient", return_value=client).start()
-        mock.patch.multiple(
-            RedpandaContainer,
-            get_container_host_ip=lambda _: "localhost",
-            get_exposed_port=lambda _, port: ports[port],
-            stop=lambda _: None,
-        ).start()
-    with mock.patch.object(core.c, "_ryuk_disabled", True), RedpandaContainer(runtime.image) as redpanda:
-        commits_a_transaction(redpanda.get_bootstrap_server())
-        assert from_outside(f"{redpanda.get_schema_registry_address()}/subjects") == []
+    assert from_outside("http://localhost:8081/subjects") == []
 
 
 # The slowest come first.
@@ -245,6 +141,13 @@ SETUPS: dict[str, Callable[[Runtime], None]] = {
     setup.__name__.replace("_", "-"): setup
     for setup in (
         helm,
+        helm_sasl,
+        testcontainers_java,
+        testcontainers_go,
+        quarkus,
+        testcontainers_node,
+        quickstart,
+        helm_mistakes,
         three_brokers,
         no_arguments,
         curl_check,
@@ -253,8 +156,8 @@ SETUPS: dict[str, Callable[[Runtime], None]] = {
         init_job,
         sasl,
         mounted_file,
-        testcontainers_java,
-        quarkus,
+        entry_script,
+        testcontainers_dotnet,
         testcontainers_python,
     )
 }

@@ -14,7 +14,7 @@ PARTITIONS, MANY = (
 SOAK, JOIN = "scripts/soak.sh --seconds {seconds} --kill-every {every}", "scripts/join.sh {flags}"
 SMALL_JOIN = "--gib 1 --seconds 3 --rate 5000 -- --set log.segment.bytes=8388608"
 LINES = [
-    stage("setups", "docker/setups/run.sh", marks=[mark.extended, mark.needs("ip", "openssl")]),
+    stage("setups", "docker/setups/run.sh", marks=[mark.extended, mark.needs("ip", "openssl", "go", "java", "node")]),
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
     stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),

@@ -1,2 +1,0 @@
-superusers: []
-auto_create_topics_enabled: true
