@@ -10,7 +10,6 @@ use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use jsonwebtoken::errors::ErrorKind;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk};
 use jsonwebtoken::{DecodingKey, EncodingKey, Header, Validation};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -26,6 +25,7 @@ const FETCH_WITHIN: Duration = Duration::from_secs(3);
 const REDIRECTS_MAX: u32 = 5;
 const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const TOKEN_BYTES_MAX: usize = 64 << 10;
+const KEYS_TRIED_MAX: usize = 8;
 const MALFORMED: &str = "the OAUTHBEARER message is malformed";
 
 /// Why a token is not accepted.
@@ -57,17 +57,27 @@ enum Key {
 }
 
 impl Key {
+    /// Reads a public key as leniently as Kafka does: issuers use either Base64 alphabet, with or without padding,
+    /// and write numbers with a sign byte or without their leading zeros.
     fn of(key: &Value) -> Option<Self> {
-        if key["crv"] == "P-521" {
-            let coordinate = |name| {
-                let bytes = BASE64.decode(key.get(name)?.as_str()?).ok()?;
-                Some([vec![0; 66_usize.checked_sub(bytes.len())?], bytes].concat())
-            };
-            return Some(Self::P521([vec![4], coordinate("x")?, coordinate("y")?].concat()));
-        }
-        // A shared secret in a published set would let everyone sign.
-        let is_public = |key: &Jwk| !matches!(key.algorithm, AlgorithmParameters::OctetKey(_));
-        DecodingKey::from_jwk(&serde_json::from_value(key.clone()).ok().filter(is_public)?).ok().map(Self::Usual)
+        let bytes = |name: &str| {
+            let text = key[name].as_str()?.replace(['=', ' ', '\r', '\n'], "");
+            BASE64.decode(text.replace('+', "-").replace('/', "_")).ok()
+        };
+        let number = |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
+        let point = |width: usize| {
+            let padded = |number: Vec<u8>| Some([vec![0; width.checked_sub(number.len())?], number].concat());
+            Some([vec![4], padded(number("x")?)?, padded(number("y")?)?].concat())
+        };
+        Some(match (key["kty"].as_str(), key["crv"].as_str()) {
+            (Some("RSA"), _) => Self::Usual(DecodingKey::from_rsa_raw_components(&number("n")?, &number("e")?)),
+            (_, Some("P-256")) => Self::Usual(DecodingKey::from_ec_der(&point(32)?)),
+            (_, Some("P-384")) => Self::Usual(DecodingKey::from_ec_der(&point(48)?)),
+            (_, Some("P-521")) => Self::P521(point(66)?),
+            (_, Some("Ed25519")) => Self::Usual(DecodingKey::from_ed_der(&bytes("x").filter(|it| it.len() == 32)?)),
+            // A shared secret in a published set would let everyone sign.
+            _ => return None,
+        })
     }
 
     /// Returns a token's claims, or `None` if this key is not for its algorithm.
@@ -135,8 +145,12 @@ impl Validator {
         let required = [Some("exp"), keys.issuer.as_ref().map(|_| "iss"), validation.validate_aud.then_some("aud")];
         validation.set_required_spec_claims(&required.into_iter().flatten().collect::<Vec<_>>());
         (validation.leeway, validation.validate_nbf) = (self.settings.clock_skew_seconds, true);
-        let mut named = keys.keys.iter().filter(|(known, _)| *known == id || id.is_none());
-        let claims = named.find_map(|(_, key)| key.decode(&token, &header["alg"], validation.clone()));
+        let named = keys.keys.iter().filter(|(known, _)| *known == id || id.is_none());
+        // During a rotation, several keys may have the same id, or none.
+        let tried = named.filter_map(|(_, key)| key.decode(&token, &header["alg"], validation.clone()));
+        let claims = tried.take(KEYS_TRIED_MAX).min_by_key(|result| {
+            result.as_ref().err().map(|error| matches!(error.kind(), ErrorKind::InvalidSignature))
+        });
         let claims = claims.ok_or(Invalid("the issuer has no such key"))?.map_err(|it| Invalid(reason(it.kind())))?;
         let claim = &self.settings.claim;
         let user = claims.get(claim).unwrap_or_else(|| claim.split('.').fold(&claims, |value, part| &value[part]));

@@ -186,3 +186,53 @@ async fn an_es512_key_behind_a_redirect_verifies_tokens() {
         assert_eq!(validator.validate(message.as_bytes()).await.is_ok(), is_valid, "{algorithm} {exp}");
     }
 }
+
+#[tokio::test]
+async fn published_keys_may_have_a_sign_byte_any_base64_and_a_shared_id() {
+    use aws_lc_rs::signature::{self as algorithms, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair};
+    use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
+    let (random, file) = (aws_lc_rs::rand::SystemRandom::new(), tempfile::NamedTempFile::new().unwrap());
+    let (rsa, ed) =
+        (RsaKeyPair::generate(aws_lc_rs::rsa::KeySize::Rsa2048).unwrap(), Ed25519KeyPair::generate().unwrap());
+    let [p256, p384] = [&algorithms::ECDSA_P256_SHA256_FIXED_SIGNING, &algorithms::ECDSA_P384_SHA384_FIXED_SIGNING]
+        .map(|curve| EcdsaKeyPair::generate(curve).unwrap());
+    let sign = |algorithm: &str, text: &[u8]| match algorithm {
+        "ES256" => p256.sign(&random, text).unwrap().as_ref().to_vec(),
+        "ES384" => p384.sign(&random, text).unwrap().as_ref().to_vec(),
+        "EdDSA" => ed.sign(text).as_ref().to_vec(),
+        _ => {
+            let mut signature = vec![0; 256];
+            rsa.sign(&algorithms::RSA_PKCS1_SHA256, &random, text, &mut signature).unwrap();
+            signature
+        }
+    };
+    // In DER, the modulus follows two headers and its sign byte.
+    let modulus = &rsa.public_key().as_ref()[9..][..256];
+    for (zeros, alphabet) in [(0, URL_SAFE_NO_PAD), (1, URL_SAFE_NO_PAD), (0, URL_SAFE), (1, BASE64)] {
+        let number = |bytes: &[u8]| alphabet.encode([&vec![0; zeros][..], bytes].concat());
+        let of_curve = |name: &str, key: &EcdsaKeyPair| {
+            let point = &key.public_key().as_ref()[1..];
+            let (x, y) = point.split_at(point.len() / 2);
+            json!({ "kty": "EC", "crv": name, "x": number(x), "y": number(y) })
+        };
+        let keys = json!({ "keys": [
+            { "kty": "RSA", "n": number(&[0xff; 256]), "e": "AQAB" },
+            { "kty": "RSA", "n": number(modulus), "e": number(&[1, 0, 1]) },
+            { "kty": "OKP", "crv": "Ed25519", "x": alphabet.encode(ed.public_key()) },
+            of_curve("P-256", &p256),
+            of_curve("P-384", &p384),
+        ] });
+        std::fs::write(&file, keys.to_string()).unwrap();
+        let validator = validator(KeySource::File(file.path().into()), None);
+        for algorithm in ["RS256", "ES256", "ES384", "EdDSA"] {
+            let claims = json!({ "aud": "katomic", "exp": u32::MAX, "user": { "name": "ann" } });
+            let text = [json!({ "alg": algorithm }), claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string())).join(".");
+            for signed in [text.as_str(), "another text"] {
+                let signature = URL_SAFE_NO_PAD.encode(sign(algorithm, signed.as_bytes()));
+                let result =
+                    validator.validate(format!("n,,\x01auth=Bearer {text}.{signature}\x01\x01").as_bytes()).await;
+                assert_eq!(result.is_ok(), signed == text, "{algorithm}: {result:?} {keys}");
+            }
+        }
+    }
+}
