@@ -18,6 +18,7 @@ mod connection;
 mod json;
 mod leader;
 mod login;
+mod meters;
 mod offsets;
 mod proxy;
 mod registry;
@@ -54,12 +55,13 @@ pub(crate) struct Listener {
     pub service: Service,
     /// The address that responses name, if one is given.
     pub advertised: Option<Address>,
+    meters: meters::Meters,
 }
 
 impl Listener {
     pub fn new(settings: &HttpListener, tls: Option<Arc<Tls>>, logins: Logins) -> Self {
         let (name, service, advertised) = (settings.name.clone(), settings.service, settings.advertised.clone());
-        Self { name, tls, logins, service, advertised }
+        Self { name, tls, logins, service, advertised, meters: meters::Meters::of(service) }
     }
 }
 
@@ -111,6 +113,7 @@ pub(crate) async fn serve(
 
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
+    meters::describe_metrics();
     proxy::describe_metrics();
     registry::describe_metrics();
     describe_gauge!("katomic_http_connections", "Open connections to the HTTP listeners");

@@ -135,9 +135,10 @@ pub(super) async fn respond(client: &Client, peer: &Peer, request: Request<Incom
             (route.label(), serve(client, peer, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from))
         }
     };
-    let status = reply.status().as_str().to_owned();
+    let (status, took) = (reply.status().as_str().to_owned(), began.elapsed());
     counter!("katomic_http_requests_total", "route" => label, "status" => status).increment(1);
-    histogram!("katomic_http_request_latency_seconds", "route" => label).record(began.elapsed());
+    histogram!("katomic_http_request_latency_seconds", "route" => label).record(took);
+    client.listener.meters.record(reply.status(), took);
     reply.map(|bytes| Full::new(body::holding(bytes, share)))
 }
 

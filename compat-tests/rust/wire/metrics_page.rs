@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::Path;
 
-use super::harness::{Broker, paths, until};
+use super::harness::http::{page_of, series};
+use super::harness::{Broker, Node, paths, port, until};
 
 /// Type and help text, by the metric's name.
 type Metrics = BTreeMap<String, (String, String)>;
@@ -21,6 +22,9 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 - Only the leader exports metrics of consumer groups and of replication lag, so a sum over all nodes counts them once.
 - With more than 10,000 committed offsets in the cluster, group metrics by partition are left out. Those by group stay.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
+- Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
+  proxy's 3xx responses cannot fire, because the proxy never redirects. The HTTP services have no `…_inflight_requests_…`
+  or `…_queued_requests_…` gauges.
 
 The help texts use the terms of the [glossary](architecture.md#glossary). A test generates this page:
 `GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.
@@ -89,4 +93,22 @@ fn the_metrics_documentation_lists_every_exported_metric() {
     }
     let written = std::fs::read_to_string(&path).unwrap();
     assert!(written == page, "docs/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page");
+}
+
+#[test]
+fn each_http_service_counts_its_requests_and_errors_under_redpandas_names_from_zero() {
+    let (registry, proxy) = (port(), port());
+    let node = Node::serve().flags(&format!("--schema-registry-addr {registry} --pandaproxy-addr {proxy}"));
+    let Some(broker) = node.start_own() else { return };
+    for (service, address, path) in [("schema_registry", registry, "/subjects"), ("rest_proxy", proxy, "/topics")] {
+        let counts = || {
+            let page = broker.page("/public_metrics").unwrap().1;
+            let of = |end: &str| series(&page, &format!("redpanda_{service}_request_{end}")).expect(end);
+            let errors = [3, 4, 5].map(|class| of(&format!(r#"errors_total{{redpanda_status="{class}xx"}}"#)));
+            (errors, of(r#"latency_seconds_bucket{le="+Inf"}"#))
+        };
+        assert_eq!(counts(), ([0.0; 3], 0.0));
+        assert_eq!([path, "/missing"].map(|path| page_of(&address, path).unwrap().0), [200, 404]);
+        assert_eq!(counts(), ([0.0, 1.0, 0.0], 2.0));
+    }
 }
