@@ -109,7 +109,7 @@ pub(crate) fn translated(sources: &[Choices], problems: &mut Vec<ConfigError>) -
         voters: last(|it| &it.voters, |_| false),
     };
     let node_id = split.iter().rev().find_map(|(source, _)| source.node_id);
-    let has_seeds = split.iter().rev().find_map(|(source, _)| source.seeds.as_ref()).is_some_and(|it| !it.is_empty());
+    let has_seeds = split.iter().any(|(source, _)| source.seeds.is_some());
     let translate = |(mut source, own): (Choices, Network)| {
         source.add_listeners(&own, &merged, node_id);
         source.drop_zookeeper(has_seeds);
@@ -173,7 +173,7 @@ impl Choices {
             Address::parse_or(host.split('/').next().unwrap_or(host), Some(2181)).is_ok_and(|at| at.is_loopback())
         };
         if let Some(SettingValue::Text(hosts)) = self.set.get("zookeeper.connect").cloned()
-            && (has_seeds || self.seeds.is_some() || items(&hosts).all(is_local))
+            && (has_seeds || items(&hosts).all(is_local))
         {
             self.set.remove("zookeeper.connect");
             self.set.insert("zookeeper.connect.unused".to_owned(), SettingValue::Text(hosts));
@@ -191,6 +191,12 @@ impl Choices {
         let split = |list: &str, host: &str| listeners(list, host).into_iter().partition::<Vec<_>, _>(is_controller);
         let ((rpc, kafka), host) = (split(&own.listeners, "0.0.0.0"), host_name());
         let ((own_rpc, mut own_kafka), (usual_rpc, usual_kafka)) = (split(advertised, &host), split(listening, &host));
+        // To Kafka, the letter case of a listener's name does not matter.
+        for (name, _) in own_kafka.iter_mut().filter(|(name, _)| usual_kafka.iter().all(|(it, _)| it != name)) {
+            if let Some((spelled, _)) = usual_kafka.iter().find(|(it, _)| it.eq_ignore_ascii_case(name)) {
+                name.clone_from(spelled);
+            }
+        }
         let lacking = usual_kafka.into_iter().filter(|(name, _)| own_kafka.iter().all(|(own, _)| own != name));
         own_kafka.extend(lacking.collect::<Vec<_>>());
         let prefix = node_id.map(|id| format!("{id}@"));

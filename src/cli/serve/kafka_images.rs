@@ -11,6 +11,9 @@ use crate::config::{Choices, ConfigError, SettingValue, file};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::trees::CollectTree;
 
+/// Where Bitnami's image looks for key files.
+const BITNAMI_CERTS: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
+
 type Set = BTreeMap<String, String>;
 
 fn choices(set: impl IntoIterator<Item = (String, String)>) -> Choices {
@@ -79,8 +82,12 @@ fn add_bitnami(variables: &Variables, set: &mut Set, findings: &mut Findings) {
         pairs("listeners").into_iter().map(|(it, _)| (it.clone(), map.get(&it).cloned().unwrap_or(it))).collect_tree();
     let mut add = |name: &str, value: &str| _ = set.entry(name.to_ascii_lowercase()).or_insert(value.to_owned());
     if listeners.values().any(|protocol| protocol.ends_with("SSL")) {
+        if let Some(file) = get("KAFKA_TLS_TRUSTSTORE_FILE") {
+            add("ssl.truststore.location", file);
+        }
+        let mounted = BITNAMI_CERTS.into_iter().find(|dir| Path::new(dir).is_dir());
         let (dir, is_pem) = (
-            secrets(variables, "/opt/bitnami/kafka/config/certs"),
+            secrets(variables, mounted.unwrap_or(BITNAMI_CERTS[0])),
             get("KAFKA_TLS_TYPE").is_some_and(|it| it.eq_ignore_ascii_case("PEM")),
         );
         let path = |name: &str| dir.join(format!("kafka.{name}")).display().to_string();

@@ -6,9 +6,12 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::config::{ConfigError, boolean};
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 
 /// The prefix of a setting for one listener, which the listener's name follows.
 const LISTENER_PREFIX: &str = "listener.name.";
+/// No host name has more dots.
+const NAME_DOTS_MAX: usize = 127;
 /// What may stand between a listener's name and a setting for SASL.
 const MECHANISM_PREFIXES: [&str; 5] = ["oauthbearer.", "plain.", "scram-sha-256.", "scram-sha-512.", "gssapi."];
 
@@ -86,10 +89,17 @@ impl fmt::Debug for Secret {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Given(BTreeMap<String, Secret>);
 
-/// Splits the key of one listener's setting into the listener's name and the setting's.
+/// Splits the key of one listener's setting into the listener's name and the setting's. A listener may be named after
+/// a host, so its name ends at the first dot that a known setting follows.
 pub(crate) fn of_listener(key: &str) -> Option<(&str, &str)> {
-    let (listener, rest) = key.strip_prefix(LISTENER_PREFIX)?.split_once('.')?;
-    Some((listener, MECHANISM_PREFIXES.iter().find_map(|prefix| rest.strip_prefix(prefix)).unwrap_or(rest)))
+    let key = key.strip_prefix(LISTENER_PREFIX)?;
+    let mut splits = key.match_indices('.').take(NAME_DOTS_MAX).map(|(at, _)| {
+        let rest = &key[at + 1..];
+        (&key[..at], MECHANISM_PREFIXES.iter().find_map(|prefix| rest.strip_prefix(prefix)).unwrap_or(rest))
+    });
+    let is_foreign = |name: &str| names::meaning(BROKER_NAMES, name).is_some_and(|it| it != Meaning::Security);
+    let followed = splits.clone().find(|(_, name)| OF_LISTENERS.contains(name));
+    followed.or_else(|| splits.clone().find(|(_, name)| is_foreign(name))).or_else(|| splits.next())
 }
 
 impl Given {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use regex::Regex;
 
 use super::given::{Reader, Secret};
+use crate::config::kafka_file::unescaped;
 
 pub(super) const SETTING: &str = "sasl.jaas.config";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
@@ -24,7 +25,7 @@ fn tokens(text: &str) -> Vec<&str> {
 
 fn unquoted(token: &str) -> Option<String> {
     let Some(rest) = token.strip_prefix(['"', '\'']) else { return Some(token.to_owned()) };
-    Some(crate::config::kafka_file::unescaped(rest.strip_suffix(['"', '\''])?))
+    Some(unescaped(rest.strip_suffix(['"', '\''])?))
 }
 
 /// Returns the settings that the broker's entries in a JAAS file stand for, or `None` if the file is malformed.
@@ -81,7 +82,9 @@ fn parse(text: &str) -> Option<BTreeMap<String, Secret>> {
 pub(super) fn plain_users(from: Reader<'_>) -> BTreeMap<String, Secret> {
     let expected =
         r#"one of Kafka's own login modules, such as …PlainLoginModule required user_ann="pw"; without ${…}"#;
-    let all = from.all(SETTING).into_iter().filter_map(|(key, text)| from.on("").need(parse(text), key, expected));
+    // Kafka's images copy a variable into a properties file, so it may have that format's backslashes.
+    let read = |text: &str| parse(text).or_else(|| parse(&unescaped(text)));
+    let all = from.all(SETTING).into_iter().filter_map(|(key, text)| from.on("").need(read(text), key, expected));
     all.reduce(|first, next| if first.is_empty() { next } else { first }).unwrap_or_default()
 }
 

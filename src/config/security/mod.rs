@@ -46,12 +46,13 @@ const PROTOCOLS: [(&str, (bool, bool)); 4] = [
 ];
 
 /// The names of the one authorizer.
-const AUTHORIZERS: [(&str, ()); 5] = [
+const AUTHORIZERS: [(&str, ()); 6] = [
     ("StandardAuthorizer", ()),
     ("org.apache.kafka.metadata.authorizer.StandardAuthorizer", ()),
     ("kafka.security.authorizer.AclAuthorizer", ()),
     ("kafka.security.auth.SimpleAclAuthorizer", ()),
     ("SimpleAclAuthorizer", ()),
+    ("io.confluent.kafka.security.authorizer.ConfluentServerAuthorizer", ()),
 ];
 
 /// The security of one Kafka listener.

@@ -128,3 +128,16 @@ fn tokens_and_admin_passwords_without_tls_get_a_warning() {
     let security = on(TWO, settings).unwrap();
     assert!(warns(&security, "sasl.enabled.mechanisms") && warns(&security, "katomic.admin.require.auth"));
 }
+
+#[test]
+fn a_jaas_configuration_may_have_the_backslashes_of_a_properties_file() {
+    for options in ["\\\n username=\"a\" \\\n user_a=\"b\"", r#"\ user_a="b" "#, r#"user_a=\"b\""#] {
+        let mut given = Given::default();
+        given.set(
+            jaas::SETTING,
+            &format!("org.apache.kafka.common.security.plain.PlainLoginModule required {options};"),
+        );
+        let users = jaas::plain_users(Reader::new(&given, &RefCell::default()));
+        assert_eq!(users, [("a".to_owned(), Secret("b".to_owned()))].into(), "{options}");
+    }
+}

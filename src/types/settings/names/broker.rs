@@ -72,7 +72,10 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("admin", Flag("--admin-addr")),
     ("controller.quorum.voters controller.quorum.bootstrap.servers seed_servers", Flag("--seeds")),
     ("process.roles", Needs("broker,controller controller,broker broker", "every node is broker and controller")),
-    ("zookeeper.connect", Needs("", "nodes find each other through --seeds, and not through ZooKeeper")),
+    (
+        "zookeeper.connect",
+        Needs("", "nodes find each other through --seeds, and not through ZooKeeper; a single node takes --seeds="),
+    ),
     ("empty_seed_starts_cluster", Holds("a node without seeds starts a cluster; with false it refuses to start")),
     // What decides which data is kept or served.
     ("log.cleaner.enable", Needs("true", "compacted topics are always compacted")),
@@ -88,13 +91,17 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("node_id_overrides", Needs("", "a data directory keeps its node id")),
     ("iceberg_enabled", Needs(OFF, "topics are not written to Iceberg tables")),
     ("enable_shadow_linking", Needs(OFF, "`katomic link` copies from another cluster")),
-    ("enable_schema_id_validation", Needs(OFF, NO_VALIDATION)),
+    (
+        "enable_schema_id_validation confluent.key.schema.validation confluent.value.schema.validation",
+        Needs(OFF, NO_VALIDATION),
+    ),
     (
         "create.topic.policy.class.name alter.config.policy.class.name client.quota.callback.class config.providers*
          security.providers ssl.engine.factory.class",
         Needs("", NO_PLUGINS),
     ),
     // Tiered storage.
+    ("confluent.tier.enable", NeedsInProduction(OFF, "remote.log.storage.system.enable turns tiered storage on")),
     ("cloud_storage_azure_*", Needs(OFF, ONLY_S3)),
     ("cloud_storage_backend", Needs("aws minio oracle_s3_compat linode_s3_compat unknown", ONLY_S3)),
     (
@@ -154,8 +161,11 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Holds("it tunes the internals of Kafka's or Redpanda's tiered storage"),
     ),
     // Security.
-    ("fips_mode", Needs(OFF, "Katomic has no FIPS mode")),
-    ("audit_enabled", NeedsInProduction(OFF, "there is no audit topic; the node's log has failed logins and denials")),
+    ("fips_mode enable.fips", Needs(OFF, "Katomic has no FIPS mode")),
+    (
+        "audit_enabled confluent.security.event.logger.enable",
+        NeedsInProduction(OFF, "there is no audit topic; the node's log has failed logins and denials"),
+    ),
     (
         "http_authentication",
         NeedsInProduction("BASIC", "the admin port takes passwords and certificates, but no tokens"),
@@ -195,7 +205,9 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("sasl.oauthbearer.jwks.endpoint.retry.*", Holds("a failed fetch of keys is repeated after 5 s")),
     ("sasl.server.max.receive.size", Prefers("524288", "a request before the login may have 512 KiB")),
     ("sasl.kerberos.* sasl_kerberos_*", Prefers("", "there is no Kerberos, so its clients cannot log in")),
-    ("delegation.token.secret.key", Prefers("", "there are no delegation tokens")),
+    ("confluent.authorizer.access.rule.providers", Needs("ACL KRAFT_ACL ZK_ACL", "there are ACLs, but no roles")),
+    ("ldap.*", Prefers("", "there is no LDAP, so its users cannot log in")),
+    ("delegation.token.secret.key delegation.token.master.key", Prefers("", "there are no delegation tokens")),
     ("oidc_group_claim_path nested_group_behavior", Prefers("$.groups none", "ACLs name users, and not groups")),
     ("oidc_http_proxy_*", Needs("", "the variable HTTPS_PROXY names the proxy for the token issuer")),
     (
@@ -221,7 +233,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     // What is not provided, but puts no data at risk.
     ("pandaproxy_client* schema_registry_client*", Prefers("", NO_CLIENT)),
     ("schema_registry_always_normalize", Prefers(OFF, "set `normalize` with the registry's PUT /config")),
-    ("schema_registry_enable_qualified_subjects", Prefers(OFF, "the schema registry has no contexts")),
+    ("schema_registry_enable_qualified_subjects", Prefers("true", "the schema registry always has contexts")),
     ("kafka_schema_id_*", Prefers("", NO_VALIDATION)),
     ("pandaproxy* schema_registry* pp_sr_*", Prefers("", "the HTTP listeners have no such setting")),
     ("admin_further_listeners", Prefers("", "a node has one admin port, the first of Redpanda's `admin` list")),
@@ -239,7 +251,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("max.decompressed.message.bytes", Prefers("2147483639", "a batch may have 256 MiB once it is decompressed")),
     (
         "kafka_throughput_limit_* kafka_throughput_control target_quota_byte_rate target_fetch_quota_byte_rate
-         kafka_client_group_* kafka_admin_topic_api_rate",
+         kafka_client_group_* kafka_admin_topic_api_rate quota.consumer.default quota.producer.default",
         Prefers("", "rates are limited with client quotas"),
     ),
     (
@@ -250,7 +262,11 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("minimum_topic_replications", Prefers("1", "every node stores every topic, however few nodes there are")),
     ("cluster_id cluster.id", Prefers("", "a cluster chooses its own id")),
     ("disable_metrics disable_public_metrics", Prefers(OFF, "metrics are always served")),
-    ("metric.reporters kafka.metrics.*", Prefers("", NO_PLUGINS)),
+    (
+        "metric.reporters kafka.metrics.* auto.include.jmx.reporter confluent.metrics.* cruise.control.metrics.*
+         external.kafka.statsd.* kafka.csv.metrics.* kafka.graphite.metrics.* prometheus.metrics.reporter.*",
+        Prefers("", NO_PLUGINS),
+    ),
     (
         "group.coordinator.rebalance.protocols group.consumer.assignors group.consumer.migration.policy
          group.coordinator.new.enable",
@@ -268,7 +284,10 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
          offsets.commit.required.acks",
         Holds("a write is acknowledged once a majority of the nodes has it on disk"),
     ),
-    ("unclean.leader.election.*", Holds("a node that lacks acknowledged writes cannot be elected")),
+    (
+        "unclean.leader.election.* eligible.leader.replicas.enable",
+        Holds("a node that lacks acknowledged writes cannot be elected"),
+    ),
     (
         "offsets.topic.* offsets.load.* transaction.state.log.* transaction_coordinator_* group_topic_partitions
          consumer_offsets_* unsafe_enable_consumer_offsets_delete_retention legacy_group_offset_retention_enabled",
@@ -298,7 +317,8 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Holds("it tunes a feature that Katomic does not have"),
     ),
     (
-        "enable_metrics_reporter metrics_reporter_* confluent.support.* license_key organization node_uuid",
+        "enable_metrics_reporter metrics_reporter_* confluent.license* confluent.support.* license_key organization
+         node_uuid",
         Holds("Katomic reports to no vendor and needs no licence"),
     ),
     (
@@ -320,9 +340,9 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
          log.segment.delete.delay.ms max.request.partition.size.limit metadata.* num.io.threads num.network.threads
          num.recovery.threads.per.data.dir num.replica.* offsets.commit.timeout.ms offsets.retention.check.interval.ms
          password.encoder.* producer.id.expiration.check.interval.ms queued.max.requests quota.window.* replica.fetch.*
-         replica.high.* replica.lag.time.max.ms replica.socket.* replication.quota.* request.timeout.ms
+         replica.high.* replica.lag.* replica.socket.* replication.quota.* request.timeout.ms
          server.max.startup.time.ms socket.connection.* socket.listen.* socket.receive.* socket.send.*
-         transaction.abort.* transaction.remove.*",
+         transaction.abort.* transaction.remove.* replica.alter.log.dirs.*",
         Holds("it tunes threads, buffers or timers that are internal to Kafka"),
     ),
     (
@@ -343,4 +363,6 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
          topic_fds_per_partition topic_memory_per_partition topic_partitions_* tx_* use_* verbose_logging_* zstd_*",
         Holds("it tunes threads, buffers or timers that are internal to Redpanda"),
     ),
+    // The rest of Confluent Platform.
+    ("confluent.* kafka.rest.*", Prefers(OFF, "it configures a part of Confluent Platform that Katomic does not have")),
 ];
