@@ -72,7 +72,13 @@ pub struct LogOptions {
 
 /// How the connections between nodes are secured. The default uses no TLS.
 #[derive(Clone, Debug, Default)]
-pub struct Transport(pub(crate) crate::tls::PeerTransport);
+pub struct Transport {
+    pub(crate) tls: crate::tls::PeerTransport,
+    /// The login with which this node asks to join.
+    pub(crate) prover: Option<super::cluster::join_proof::Prover>,
+    /// The principals whose logins it admits as the leader, besides the cluster's superusers.
+    pub(crate) super_users: std::collections::BTreeSet<String>,
+}
 
 impl LogOptions {
     /// Returns the defaults for a node in `data_dir`.

@@ -3,6 +3,7 @@
 //! Raft does not share the runtime of the Kafka connections, so that a burst of requests cannot delay a heartbeat.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -40,7 +41,7 @@ use crate::os::tasks::{SpawnBoxed, spawn_boxed};
 use crate::os::{self, Runtime, mpsc};
 use crate::segments::{EntryPlace, Locate};
 use crate::types::Term;
-use crate::wal::{Recovered, Wal, settle_replacement};
+use crate::wal::{Recovered, Wal, replacement_dir, settle_replacement};
 
 /// The components that Raft runs on.
 pub struct Parts {
@@ -152,10 +153,10 @@ pub fn identity(
         Some(listener) if !options.seeds.is_empty() || !forming.listen_first.is_zero() => {
             let me = Node { directory: identity::draw(), ..me.clone() };
             let (seeds, cluster_id, disk) = (options.seeds.clone(), options.cluster_id, disk.clone());
-            let transport = options.transport.0.clone();
+            let transport = options.transport.clone();
             on(runtime, async move {
                 let seeker = Seeker { node_id, me, seeds, cluster_id, data_dir: &data_dir, disk };
-                let identity = seeker.seek_over(&transport, &listener, forming).await?;
+                let identity = seeker.seek_over(&transport.tls, &listener, forming, transport.prover).await?;
                 Ok((identity, Some(listener)))
             })
         }
@@ -165,6 +166,19 @@ pub fn identity(
             Ok((Identity::create(disk, &data_dir, alone)?, listener))
         }
     }
+}
+
+/// Makes the checks of [`identity()`] and [`wal`] that write nothing. `node_id` is the one that was given.
+pub(crate) fn check_directory(disk: &Arc<dyn Disk>, data_dir: &Path, node_id: Option<u64>) -> Result<(), LogError> {
+    let Some(stored_id) = identity::stored_node_id(disk, data_dir)? else { return Ok(()) };
+    let (identity, _) = Identity::load(disk, data_dir, node_id.unwrap_or(stored_id), None)?;
+    second_cluster::check(disk, data_dir, &identity)?;
+    // The start first finishes an interrupted replacement of the log.
+    let log_dir = data_dir.join("log");
+    if disk.list(&replacement_dir(&log_dir)).is_err() {
+        identity::check_log(disk, data_dir, &log_dir)?;
+    }
+    Ok(())
 }
 
 /// Opens the write-ahead log. Refuses to create one for a node that has had one: it would vote without its entries.

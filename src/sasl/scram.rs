@@ -1,6 +1,6 @@
 //! SCRAM-SHA-256 and SCRAM-SHA-512 (RFC 5802), for both sides.
 //!
-//! As in Kafka, there is no channel binding, and a password is used as its UTF-8 bytes, without SASLprep.
+//! As in Kafka, a login has no channel binding, and a password is used as its UTF-8 bytes, without SASLprep.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -112,6 +112,11 @@ pub(super) fn unescape(name: &str) -> Result<String, &'static str> {
     is_valid.then(|| name.replace("=2C", ",").replace("=3D", "=")).ok_or(MALFORMED)
 }
 
+/// Returns what a proof for another purpose than a login signs in place of its header. No login has such a header.
+fn bound_header(purpose: &[u8]) -> String {
+    format!("p=katomic,,{}", BASE64.encode(purpose))
+}
+
 /// The client's first message.
 pub(crate) struct ClientFirst {
     pub user: String,
@@ -149,6 +154,11 @@ impl ClientFirst {
         Ok(Self { user: unescape(name)?, header, bare: bare.to_owned(), nonce: nonce.to_owned() })
     }
 
+    /// Accepts only a proof that is made for this purpose.
+    pub fn bound_to(self, purpose: &[u8]) -> Self {
+        Self { header: bound_header(purpose), ..self }
+    }
+
     pub fn challenge(self, hash: ScramHash, credential: Credential, server_nonce: &str) -> Challenge {
         let nonce = format!("{}{server_nonce}", self.nonce);
         let message = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
@@ -182,13 +192,20 @@ impl Challenge {
 /// The client's side of an exchange.
 pub(crate) struct Client {
     hash: ScramHash,
+    header: String,
     bare: String,
     nonce: String,
 }
 
 impl Client {
     pub fn new(hash: ScramHash, user: &str, nonce: String) -> Self {
-        Self { hash, bare: format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C")), nonce }
+        let bare = format!("n={},r={nonce}", user.replace('=', "=3D").replace(',', "=2C"));
+        Self { hash, header: "n,,".to_owned(), bare, nonce }
+    }
+
+    /// Makes the proof valid only for this purpose, and not for a login.
+    pub fn bound_to(self, purpose: &[u8]) -> Self {
+        Self { header: bound_header(purpose), ..self }
     }
 
     pub fn first(&self) -> String {
@@ -213,7 +230,8 @@ impl Client {
         let salt = BASE64.decode(attribute(&mut parts, "s=")?).map_err(|_| MALFORMED)?;
         let iterations = attribute(&mut parts, "i=")?.parse().ok().filter(|count| ITERATIONS.contains(count));
         let salted = salted_password(self.hash, password, &salt, iterations.ok_or(MALFORMED)?);
-        let (without_proof, keys) = (format!("c=biws,r={nonce}"), credential(self.hash, &salted, &salt, 0));
+        let without_proof = format!("c={},r={nonce}", BASE64.encode(&self.header));
+        let keys = credential(self.hash, &salted, &salt, 0);
         let signed = format!("{},{challenge},{without_proof}", self.bare);
         let [client, server] = [keys.stored_key, keys.server_key].map(|key| sign(self.hash, &key, signed.as_bytes()));
         let proof = xor(&sign(self.hash, &salted, b"Client Key"), &client);

@@ -12,6 +12,7 @@
 mod forming;
 mod http;
 mod options;
+pub(crate) mod preflight;
 pub(crate) mod protections;
 mod readiness;
 mod resources;
@@ -182,7 +183,7 @@ async fn serve(
     let mut http = http::Http::start(&config, &security, views, stopping.clone()).await?;
 
     let opening = {
-        let (config, path, transport) = (config.clone(), data_dir.clone(), Transport(security.peers.clone()));
+        let (config, path, transport) = (config.clone(), data_dir.clone(), security.transport());
         let forming = forming::of(&config, &security.settings);
         tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport, forming)))
     };

@@ -16,6 +16,8 @@ use crate::config::address::Address;
 use crate::config::security::{SaslSettings, Security, TlsSettings};
 use crate::http;
 use crate::log::Log;
+use crate::log::cluster::join_proof::Prover;
+use crate::log::options::Transport;
 use crate::sasl::basic::Passwords;
 use crate::sasl::scram;
 use crate::state::security::rules::Rules;
@@ -44,7 +46,7 @@ pub(super) struct Opened {
     pub guard: Guard,
     pub protections: Protections,
     certificates: Vec<Arc<Tls>>,
-    first_user: Option<UserChange>,
+    first_user: Option<(UserChange, Prover)>,
 }
 
 /// Returns a value, or else adds its error to `problems`. Listeners often share a file.
@@ -128,6 +130,12 @@ impl Opened {
         Ok(Self { settings, listeners, http, admin, peers, guard, protections, certificates, first_user })
     }
 
+    /// Returns how this node and the others prove who they are.
+    pub fn transport(&self) -> Transport {
+        let prover = self.first_user.as_ref().map(|(_, prover)| prover.clone());
+        Transport { tls: self.peers.clone(), prover, super_users: self.settings.super_users.clone() }
+    }
+
     /// Reads the certificates again where they have changed. Blocks.
     pub fn refresh(&self) {
         self.certificates.iter().for_each(|tls| tls.refresh());
@@ -149,7 +157,7 @@ impl Opened {
 
     /// Proposes the first user, and ends when the cluster has had a user.
     pub async fn create_first_user(self: Arc<Self>, log: Log) {
-        let Some(user) = &self.first_user else { return };
+        let Some((user, _)) = &self.first_user else { return };
         let mut failures = 0;
         while !log.read(|machine| machine.security().has_had_users) {
             let Err(error) = log.change_security(SecurityChange::FirstUser(user.clone())).await else {
@@ -191,7 +199,7 @@ fn open_http(
 }
 
 /// Parses `name:password[:mechanism]`. A password may contain colons. Without a mechanism, both work.
-fn first_user(value: &str) -> Result<UserChange, String> {
+fn first_user(value: &str) -> Result<(UserChange, Prover), String> {
     let (name, rest) = value.trim_end_matches(['\r', '\n']).split_once(':').unwrap_or_default();
     let is_mechanism = |(_, last): &(&str, &str)| last.to_ascii_uppercase().starts_with("SCRAM-");
     let (password, mechanism) = rest.rsplit_once(':').filter(is_mechanism).unwrap_or((rest, ""));
@@ -202,7 +210,7 @@ fn first_user(value: &str) -> Result<UserChange, String> {
     if !(1..=NAME_BYTES_MAX).contains(&name.len()) || password.is_empty() || credentials.is_empty() {
         return Err(format!("{FIRST_USER} must be name:password, optionally with :SCRAM-SHA-256 or :SCRAM-SHA-512"));
     }
-    Ok((name.to_owned(), credentials))
+    Ok(((name.to_owned(), credentials), Prover::new(name, password)))
 }
 
 #[cfg(test)]
@@ -212,7 +220,7 @@ mod tests {
     #[test]
     fn the_first_users_password_may_contain_colons() {
         for (value, password, hashes) in [("ann:a:b\n", "a:b", 2), ("ann:a:b:scram-sha-512", "a:b", 1)] {
-            let (name, credentials) = first_user(value).unwrap();
+            let (name, credentials) = first_user(value).unwrap().0;
             let credentials = credentials.into_iter().map(|(hash, credential)| (hash, credential.unwrap())).collect();
             assert!(name == "ann" && scram::is_password(Some(&credentials), password.as_bytes()));
             assert_eq!(credentials.len(), hashes);

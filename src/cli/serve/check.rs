@@ -16,12 +16,13 @@ use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::{Choices, Config, Mode, kafka_file};
 use crate::types::settings::names::{self, BROKER_NAMES};
 
-const CAVEAT: &str = "A running cluster may have further settings, logins and superusers: see `rpk cluster config`.";
+const CAVEAT: &str = "Not checked: whether the ports are free, and whether host names resolve.\n\
+                      A running cluster may have further settings, logins and superusers: see `rpk cluster config`.";
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum ConfigCommand {
     /// Prints each value that a node would use with its source, and who can get in at each port. Exits with 2 if the
-    /// node would refuse its configuration.
+    /// node cannot start on this machine.
     ///
     /// It takes the flags, files and variables of `serve`, or a whole command line such as `redpanda start …`.
     #[command(args_override_self = true)]
@@ -62,7 +63,10 @@ pub(in crate::cli) fn run(
     warn_of_unused(ignored, &resolved);
     resolved.config.warn_of_open_ports();
     resolved.config.warn_of_traps();
-    let problems = resolved.all_problems();
+    let mut problems = resolved.all_problems();
+    if resolved.findings.problems.is_empty() {
+        problems.extend(crate::server::preflight::problems(&resolved.config));
+    }
     problems.iter().for_each(|problem| warn(problem));
     // With a problem, defaults stand in for values, and would describe a node that never runs.
     let (settings, ports) =

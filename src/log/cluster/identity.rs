@@ -127,6 +127,21 @@ impl Identity {
         if !has(disk, data_dir, FILE)? {
             return Ok(None);
         }
+        let (identity, is_complete) = Self::load(disk, data_dir, node_id, cluster_id)?;
+        if !is_complete {
+            identity.write(disk, data_dir, false).map_err(io)?;
+        }
+        Ok(Some(identity))
+    }
+
+    /// Reads and checks the file. Also returns whether it had a directory id; if not, one is drawn.
+    pub(in crate::log) fn load(
+        disk: &Arc<dyn Disk>,
+        data_dir: &Path,
+        node_id: u64,
+        cluster_id: Option<[u8; 16]>,
+    ) -> Result<(Self, bool), IdentityError> {
+        let path = data_dir.join(FILE);
         let stored = read(disk, &path)?;
         if stored.node_id != node_id {
             return Err(IdentityError::OtherNode { path, found: stored.node_id, asked: node_id });
@@ -143,11 +158,7 @@ impl Identity {
             }
             _ => {
                 let drawn = directory.unwrap_or_else(draw);
-                let identity = Self { cluster_id: found, node_id, directory: drawn, role: stored.role };
-                if directory.is_none() {
-                    identity.write(disk, data_dir, false).map_err(io)?;
-                }
-                Ok(Some(identity))
+                Ok((Self { cluster_id: found, node_id, directory: drawn, role: stored.role }, directory.is_some()))
             }
         }
     }

@@ -5,6 +5,7 @@ pub mod bootstrap;
 pub(super) mod elections;
 pub(super) mod features;
 pub mod identity;
+pub(crate) mod join_proof;
 pub mod leader_transfer;
 pub mod listeners;
 pub mod maintenance;

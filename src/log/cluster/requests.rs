@@ -18,7 +18,7 @@ impl ClusterHandler for Membership {
                 // Followers handle this too, but only the leader writes it into the membership.
                 PeerRequest::Change(Change::Move { id, node }) => (Answer::Changed(self.moved(id, &node).await), None),
                 PeerRequest::Change(change) => (Answer::Changed(self.change_here(&change).await), None),
-                PeerRequest::Join(node) => (Answer::Changed(self.join(&node).await), None),
+                PeerRequest::Join(node) => (Answer::Changed(self.join(&node, &attached).await), None),
                 PeerRequest::Security => (super::users::answer(&self.transfer.sequencer, &attached).await, None),
                 _ => {
                     // `probe` reads the attachment.

@@ -74,7 +74,8 @@ pub(in crate::log) async fn check_seeds(peers: &Peers) -> Result<(), IdentityErr
         return Ok(());
     }
     let ask = async |seed: &String| {
-        let call = bootstrap::call(peers.transport(), seed, (own.node_id, None), &PeerRequest::Discover, ASK_EVERY);
+        let call =
+            bootstrap::call(peers.transport(), seed, (own.node_id, None), (&PeerRequest::Discover, None), ASK_EVERY);
         let (Answer::Discovered(found), ..) = tokio::time::timeout(ASK_EVERY, call).await.ok()?.ok()? else {
             return None;
         };

@@ -34,7 +34,7 @@ pub mod throttle;
 #[doc(hidden)]
 pub use self::addresses as book;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -104,6 +104,8 @@ pub struct Peers {
     refusal_logged: Mutex<Option<Instant>>,
     /// Whether this node, as the leader, adds the nodes that ask.
     admits: AtomicBool,
+    /// The superusers of this node's settings. The password of one admits a node too.
+    pub(super) super_users: OnceLock<BTreeSet<String>>,
     /// The last call by which another cluster took this node for its member.
     claim: tokio::sync::watch::Sender<Option<Claim>>,
     meters: PeerMetrics,
@@ -215,6 +217,7 @@ impl Peers {
             heartbeats: heartbeat::Heartbeats::default(),
             refusal_logged: Mutex::default(),
             admits: AtomicBool::new(false),
+            super_users: OnceLock::new(),
             claim: tokio::sync::watch::Sender::new(None),
             meters,
             transport: OnceLock::new(),

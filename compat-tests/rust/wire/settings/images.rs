@@ -61,10 +61,11 @@ impl Container {
         self.with(&format!("KATOMIC_CONFIG={name}"))
     }
 
-    /// Gives the node the identity file of a release.
+    /// Gives the node the identity file of a release, and a file of the log that it records.
     fn upgraded(self) -> Self {
         let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples/940c7345/tiered/node.json");
-        std::fs::create_dir(self.path("volume")).unwrap();
+        std::fs::create_dir_all(self.path("volume/log")).unwrap();
+        std::fs::write(self.path("volume/log/0.wal"), "").unwrap();
         std::fs::copy(sample, self.path("volume/node.json")).unwrap();
         self
     }

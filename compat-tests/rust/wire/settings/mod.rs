@@ -2,6 +2,7 @@
 //!
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
+mod checking;
 mod cluster_wide;
 mod images;
 mod start;

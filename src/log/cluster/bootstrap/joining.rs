@@ -10,6 +10,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+
 use super::{Answers, Joins, Seeker, UNNUMBERED, Verdict, formed};
 use crate::disk::Disk;
 use crate::log::cluster::identity::{self, IdentityError};
@@ -65,10 +67,11 @@ impl Seeker<'_> {
         transport: &PeerTransport,
         cluster_id: [u8; 16],
         answers: &Answers,
+        offer: Option<Bytes>,
     ) -> (Verdict, u64) {
         let members: BTreeMap<u64, &str> = formed(answers).map(|(address, id, ..)| (id, address)).collect_tree();
         let request = PeerRequest::Join(self.me.clone());
-        let ask = |address| self.call(transport, address, Some(cluster_id), &request, JOINED_WITHIN);
+        let ask = |address| self.call(transport, address, Some(cluster_id), (&request, offer.clone()), JOINED_WITHIN);
         let responses = futures_util::future::join_all(members.values().copied().map(ask)).await;
         let mut why = "the cluster has no leader that could add this node".to_owned();
         for (address, response) in members.values().zip(responses) {

@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::identity::{Identity, IdentityError, Role};
+use super::join_proof::Prover;
 use crate::disk::Disk;
 use crate::log::entry::Node;
 use crate::log::peers::handshake::Capabilities;
@@ -110,7 +111,7 @@ impl Seeker<'_> {
     /// # Errors
     /// If this node must not join, or `node.json` cannot be written.
     pub async fn seek(self, listener: &TcpListener) -> Result<Identity, IdentityError> {
-        self.seek_over(&PeerTransport::default(), listener, Forming::default()).await
+        self.seek_over(&PeerTransport::default(), listener, Forming::default(), None).await
     }
 
     /// Does what [`Seeker::seek`] does, over connections that `transport` secures.
@@ -119,6 +120,7 @@ impl Seeker<'_> {
         transport: &PeerTransport,
         listener: &TcpListener,
         forming: Forming,
+        prover: Option<Prover>,
     ) -> Result<Identity, IdentityError> {
         self.seeds.sort();
         self.seeds.dedup();
@@ -127,7 +129,7 @@ impl Seeker<'_> {
         }
         let asked_with = joining::asked_with(&self.disk, self.data_dir)?;
         self.me.directory = asked_with.unwrap_or(self.me.directory);
-        let answering = SeedServer::new(&self, asked_with.is_some());
+        let answering = SeedServer::new(&self, asked_with.is_some(), prover);
         if self.seeds.is_empty() {
             tracing::info!("this node's directory is empty; listening whether a cluster misses a member here");
         } else {
@@ -156,7 +158,7 @@ impl Seeker<'_> {
             match verdict {
                 Verdict::Wait(why) if logged.elapsed() >= LOG_EVERY => {
                     logged = Instant::now();
-                    tracing::info!(why, "waiting for the seeds");
+                    tracing::warn!(why, "waiting for the seeds");
                 }
                 Verdict::Wait(_) => {}
                 Verdict::Found(members) => {
@@ -200,7 +202,7 @@ impl Seeker<'_> {
                     self.note_asking()?;
                     answering.has_asked.store(true, Ordering::Relaxed);
                 }
-                self.ask_to_join(transport, cluster_id, &answers).await
+                self.ask_to_join(transport, cluster_id, &answers, answering.prover.as_ref().map(Prover::offer)).await
             }
             Some(verdict) => (verdict, node_id),
             None => (self.decide(answering.me.process, answers), node_id),
@@ -240,7 +242,7 @@ impl Seeker<'_> {
 
     /// Queries one address. Also returns the version of the connection.
     async fn discover(&self, transport: &PeerTransport, address: &str) -> io::Result<(Discovered, u16)> {
-        match self.call(transport, address, None, &PeerRequest::Discover, ANSWER_WITHIN).await? {
+        match self.call(transport, address, None, (&PeerRequest::Discover, None), ANSWER_WITHIN).await? {
             (Answer::Discovered(discovered), attached, version) => {
                 let node_id = if Intent::decode(&attached).is_unnumbered { UNNUMBERED } else { discovered.node_id };
                 Ok((Discovered { node_id, ..discovered }, version))
@@ -254,7 +256,7 @@ impl Seeker<'_> {
         transport: &PeerTransport,
         address: &str,
         cluster_id: Option<[u8; 16]>,
-        request: &PeerRequest,
+        request: (&PeerRequest, Option<Bytes>),
         within: Duration,
     ) -> io::Result<(Answer, Bytes, u16)> {
         let from = if self.node_id == UNNUMBERED { 0 } else { self.node_id };
@@ -381,13 +383,13 @@ pub(super) async fn call(
     transport: &PeerTransport,
     address: &str,
     (from, cluster_id): (u64, Option<[u8; 16]>),
-    request: &PeerRequest,
+    (request, attached): (&PeerRequest, Option<Bytes>),
     within: Duration,
 ) -> io::Result<(Answer, Bytes, u16)> {
     let hello =
         Hello { version: message::VERSION, class: Class::Control, cluster_id, from, to: None, directory: [0; 16] };
     let (mut reader, mut writer, agreed) = link::open(transport, address, &hello, Capabilities::WITHOUT_LOG).await?;
-    frame::write(&mut writer, message::ASK, 1, &message::encode(request, None)).await?;
+    frame::write(&mut writer, message::ASK, 1, &message::encode(request, attached)).await?;
     let answer = tokio::time::timeout(within, reader.next()).await??;
     let answer = answer.ok_or(io::ErrorKind::UnexpectedEof)?;
     let (answer, attached) = message::decode::<Answer>(answer.body).map_err(io::Error::other)?;
@@ -413,7 +415,7 @@ pub async fn invite(peers: &Arc<Peers>, members: &BTreeMap<u64, Node>) {
         while let Err(error) = invite_one(peers, *id, &node.rpc, &founding).await {
             if logged.elapsed() >= LOG_EVERY {
                 logged = Instant::now();
-                tracing::info!(node = id, address = node.rpc, %error, "waiting for a member of the new cluster");
+                tracing::warn!(node = id, address = node.rpc, %error, "waiting for a member of the new cluster");
             }
             tokio::time::sleep(POLL_EVERY).await;
         }

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::{POLL_EVERY, Seeker, UNNUMBERED};
 use crate::disk::Disk;
 use crate::log::cluster::identity::{Identity, Role};
+use crate::log::cluster::join_proof::Prover;
 use crate::log::entry::Node;
 use crate::log::peers::handshake::{Capabilities, Claim};
 use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, Intent, Invitation, PeerRequest};
@@ -30,6 +31,7 @@ pub(super) struct SeedServer<'a> {
     pub has_asked: AtomicBool,
     /// The last call by which a cluster took this node for its member.
     pub claim: Mutex<Option<Claim>>,
+    pub prover: Option<Prover>,
     cluster_id: Option<[u8; 16]>,
     data_dir: &'a Path,
     disk: Arc<dyn Disk>,
@@ -38,7 +40,7 @@ pub(super) struct SeedServer<'a> {
 }
 
 impl<'a> SeedServer<'a> {
-    pub fn new(seeker: &Seeker<'a>, has_asked: bool) -> Self {
+    pub fn new(seeker: &Seeker<'a>, has_asked: bool, prover: Option<Prover>) -> Self {
         let is_unnumbered = seeker.node_id == UNNUMBERED;
         Self {
             me: Discovered {
@@ -51,6 +53,7 @@ impl<'a> SeedServer<'a> {
             is_unnumbered,
             has_asked: AtomicBool::new(has_asked),
             claim: Mutex::new(None),
+            prover,
             cluster_id: seeker.cluster_id,
             data_dir: seeker.data_dir,
             disk: seeker.disk.clone(),
@@ -106,8 +109,12 @@ impl<'a> SeedServer<'a> {
         while let Some(frame) = reader.next().await? {
             let intent =
                 Intent { is_unnumbered: self.is_unnumbered, has_asked: self.has_asked.load(Ordering::Relaxed) };
-            let (answer, attached) = match message::decode::<PeerRequest>(frame.body).map_err(io::Error::other)?.0 {
-                PeerRequest::Discover => (Answer::Discovered(self.me.clone()), Some(intent.encode())),
+            let (request, challenge) = message::decode::<PeerRequest>(frame.body).map_err(io::Error::other)?;
+            let (answer, attached) = match request {
+                PeerRequest::Discover => {
+                    let proof = self.prover.as_ref().and_then(|prover| prover.prove(&self.me.node, &challenge));
+                    (Answer::Discovered(self.me.clone()), Some(proof.unwrap_or_else(|| intent.encode())))
+                }
                 PeerRequest::Found(founding) => (self.found(founding), None),
                 _ => (Answer::No("this node has no cluster yet".to_owned()), None),
             };

@@ -17,8 +17,8 @@ use crate::state::configs::NEXT_NODE_ID;
 const ID_MAX: u64 = i32::MAX as u64;
 
 impl Membership {
-    /// Handles the request of `node` to join. Fails on any node but the leader. Idempotent.
-    pub(in crate::log) async fn join(&self, node: &Node) -> Result<Changed, MembershipError> {
+    /// Handles the request of `node` to join, with its attached `offer`. Fails on any node but the leader. Idempotent.
+    pub(in crate::log) async fn join(&self, node: &Node, offer: &[u8]) -> Result<Changed, MembershipError> {
         if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
         }
@@ -27,10 +27,12 @@ impl Membership {
             return self.moved(id, node).await;
         }
         let not = |why: String| MembershipError::NotAddable { address: node.rpc.clone(), why };
-        if !self.peers.admits() || (self.transfer.sequencer.is_secured() && !self.peers.transport().is_closed()) {
+        let needs_proof =
+            !self.peers.admits() || (self.transfer.sequencer.is_secured() && !self.peers.transport().is_closed());
+        if needs_proof && let Err(why) = self.check_proof(node, offer).await {
             return Err(not(format!(
-                "the cluster is secured, and its peer port does not authenticate callers. Set katomic.rpc.tls=require \
-                 on all nodes, or run `katomic cluster add {}`",
+                "the cluster is secured, and {why}. Give this node a superuser as RP_BOOTSTRAP_USER, set \
+                 katomic.rpc.tls=require on all nodes, or run `katomic cluster add {}`",
                 node.rpc
             )));
         }

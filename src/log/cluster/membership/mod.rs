@@ -298,7 +298,7 @@ impl Membership {
             } else if !member && logged.elapsed() >= log_after {
                 (logged, log_after) = (Instant::now(), LOG_EVERY);
                 let command = format!("katomic cluster add {}", self.peers.me().rpc);
-                tracing::info!(command, "this node is not a member yet; it waits to be added");
+                tracing::warn!(command, "this node is not a member yet; it waits to be added");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! A secured cluster admits a node only if its certificate shows that it is one, or if an operator adds it.
+//! A secured cluster admits a node only by its certificate or a superuser's password, or if an operator adds it.
 
 use super::*;
 
@@ -40,4 +40,29 @@ fn with_peer_tls_required_nodes_join_automatically_by_certificate() {
     nodes.start(3, "serve", &[0]);
     (2..4).for_each(|at| nodes.await_log(at, "waiting for the seeds"));
     assert_eq!((nodes.await_voters(&[0, 1]), nodes.id(2), nodes.id(3)), (vec![0, 1], None, None));
+}
+
+/// Starts a node with Redpanda's properties for logins, and this first user. The others name node 0.
+fn start_as(nodes: &mut Nodes, at: usize, login: &str) {
+    let node = Node::redpanda().settings(&["redpanda.enable_sasl=true", "redpanda.superusers=[root]"]);
+    let node = node.env("RP_BOOTSTRAP_USER", login).seeds(&nodes.all[..at.min(1)]);
+    nodes.all[at].start_with_new_log(&node);
+}
+
+#[test]
+fn nodes_join_a_secured_cluster_by_a_superusers_password_and_the_others_warn() {
+    let mut nodes = Nodes::new(4);
+    for (at, login) in ["root:secret:SCRAM-SHA-512", "root:secret", "root:wrong"].into_iter().enumerate() {
+        start_as(&mut nodes, at, login);
+    }
+    nodes.await_voters(&[0, 1]);
+    let as_root =
+        [("KATOMIC_USER", "root"), ("KATOMIC_PASSWORD", "secret"), ("KATOMIC_SASL_MECHANISM", "SCRAM-SHA-512")];
+    katomic("user create ann").bootstrap(&nodes.all[0].kafka).envs(as_root).run_with("secret").ok();
+    start_as(&mut nodes, 3, "ann:secret");
+    let is_warning = |line: &str| line.contains("WARN") && line.contains("is no superuser, or has another password");
+    until("both warn", || (2..4).all(|at| nodes.all[at].log().lines().any(is_warning)));
+    assert_eq!((nodes.members(0).len(), nodes.id(2), nodes.id(3)), (2, None, None));
+    start_as(&mut nodes, 2, "root:secret");
+    assert_eq!(nodes.await_voters(&[0, 1, 2]), [0, 1, 2]);
 }
