@@ -12,7 +12,7 @@ from pathlib import Path
 
 from control_plane import MANIFEST, NAMESPACE
 from datacentre import MACHINE, OUTSIDE, ZONE_LABEL, ZONES, Datacentre
-from harness import ROOT, Case, expect, run
+from harness import ROOT, Case, expect, run, until
 from harness.certificates import issue
 from harness.store import ACCESS_KEY, SECRET_KEY, Store
 from installation import Installation
@@ -96,8 +96,10 @@ def secured(centre: Datacentre) -> None:
 def restore(it: Installation, source: str, *values: str) -> None:
     """Verifies the backup, loses the release with all its volumes, and gets every record back."""
     status = it.case.wait("a healthy cluster", it.status)
-    verify = ["katomic", "backup", "verify", *source.split(), f"--to-index={status['committed']}"]
-    it.case.wait("the backup to verify", lambda: it.pod(0).started[-1].exec_run(verify)[0] == 0, 1)
+    # The last entry may be the backup's own report, which is uploaded only with a later one.
+    it.katomic("topic create later")
+    verify = f"backup verify {source} --to-index={status['committed']}"
+    until("the backup to verify", lambda: it.katomic(verify), every=1, ignore=(AssertionError,))
     run(it.helm, "uninstall", it.name)
     it.api.kubectl("delete", "pvc", f"--selector=app.kubernetes.io/name={it.name}", "--timeout=2m")
     run(*it.command(*values, "restore.enabled=true", "--wait", "--wait-for-jobs"))
