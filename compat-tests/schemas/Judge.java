@@ -32,6 +32,7 @@ public class Judge {
         ArrayNode errors = verdict.putArray("errors");
         Schema writer = parse(writerText, errors), reader = parse(readerText, errors);
         if (writer == null || reader == null) return;
+        verdict.put("printed", reader.toString());
         var result = SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getResult();
         ArrayNode findings = verdict.putArray("findings");
         result.getIncompatibilities().forEach(found -> findings.add(found.getType() + " " + found.getLocation()));

@@ -158,7 +158,11 @@ class Generator:
 
 def judge(random: Random, count: int, tally: Tally) -> None:
     pairs = [Generator(random).pair() for _ in range(count)]
+    printed = []
     for pair, ours, theirs in zip(pairs, katomic("AVRO", pairs), java("AVRO", pairs), strict=True):
         if tally.validity("Java", pair, ours, theirs["errors"]):
             refuses = "exception" in theirs or bool(theirs["findings"])
             tally.check("Java", bool(ours["findings"]) == refuses, outcome_of(ours), *pair, ours["findings"], theirs)
+            printed += [(pair[1], theirs["printed"])] if "printed" in theirs else []
+    for pair, ours in zip(printed, katomic("AVRO", printed), strict=True):
+        tally.check("Java", ours.get("same", False), "its printed text has the same identity", *pair, ours["errors"])

@@ -8,7 +8,7 @@ use hashlink::LruCache;
 
 use super::error::{Code, Error};
 use super::seen::Seen;
-use super::values::{Content, Identities, Reference};
+use super::values::{Content, Identities, Origin, Reference, Version};
 use super::view::View;
 use crate::schemas::{self, Checks, Format, Identity, MAX_REFERENCES, MAX_TOTAL_BYTES, Referenced, Schema};
 
@@ -79,9 +79,7 @@ pub(super) fn identities<'a>(view: &View, content: &'a Content) -> Option<&'a Id
     if content.identities.get().is_none() {
         // A missing reference may still arrive.
         let schema = parse(content, &reached(view, content).ok()?, Checks::Lenient).ok();
-        content.identities.get_or_init(|| {
-            schema.map(|it| Identities { exact: [it.identity(false), it.identity(true)], likeness: it.likeness() })
-        });
+        content.identities.get_or_init(|| schema.as_ref().map(Identities::from));
     }
     content.identities.get()?.as_ref()
 }
@@ -122,9 +120,18 @@ impl Parser {
     }
 
     /// Returns a Protobuf schema as a descriptor in base64. Any other, or one that cannot be parsed, stays text.
-    pub(super) fn descriptor(&mut self, view: &View, content: &Content) -> Result<Option<String>, Error> {
+    pub(super) fn descriptor(&mut self, view: &View, version: &Version) -> Result<Option<String>, Error> {
         self.check_work()?;
+        let content = &*version.content;
         let parsed = (content.format == Format::Protobuf).then(|| self.parse(view, content, Checks::Lenient));
-        Ok(parsed.and_then(|schema| schema.ok()?.serialized()))
+        let Some(Ok(mut schema)) = parsed else { return Ok(None) };
+        // Other registries have served the entries of `map<,>` after the nested messages, and records rely on that.
+        if let Some(text) = schema.with_maps_last().filter(|_| schema.with_short_maps().is_none())
+            && view.with_id(version.schema_id()).any(|it| it.origin == Some(Origin::Elsewhere))
+            && let Ok(moved) = self.parse(view, &Content { text: text.into(), ..content.clone() }, Checks::Lenient)
+        {
+            schema = moved;
+        }
+        Ok(schema.serialized())
     }
 }

@@ -63,7 +63,7 @@ impl fmt::Display for Json {
             Self::Null => out.write_str("null"),
             Self::Bool(value) => write!(out, "{value}"),
             Self::Number(text) => out.write_str(text),
-            Self::String(text) => out.write_str(&quoted(text)),
+            Self::String(text) => write!(out, "\"{}\"", escaped(text)),
             Self::Array(items) => {
                 out.write_str("[")?;
                 items.iter().enumerate().try_for_each(|(at, item)| write!(out, "{}{item}", comma(at)))?;
@@ -72,7 +72,7 @@ impl fmt::Display for Json {
             Self::Object(members) => {
                 out.write_str("{")?;
                 for (at, (key, value)) in members.iter().enumerate() {
-                    write!(out, "{}{}:{value}", comma(at), quoted(key))?;
+                    write!(out, "{}\"{}\":{value}", comma(at), escaped(key))?;
                 }
                 out.write_str("}")
             }
@@ -80,8 +80,32 @@ impl fmt::Display for Json {
     }
 }
 
-fn quoted(text: &str) -> String {
-    serde_json::to_string(text).expect("every string has a JSON form")
+/// Returns a string literal without its quotes.
+pub(super) fn escaped(text: &str) -> Cow<'_, str> {
+    // Counting, unlike searching, is vectorized.
+    if text.bytes().filter(|c| matches!(c, ..b' ' | b'"' | b'\\')).count() == 0 {
+        return text.into();
+    }
+    let literal = serde_json::to_string(text).expect("every string has a JSON form");
+    literal[1..literal.len() - 1].to_owned().into()
+}
+
+/// Spells each number with a fraction or an exponent as its double, if `is_same` accepts the two spellings. The JSON
+/// has no white space.
+pub(super) fn with_doubles(mut json: &str, is_same: fn(&str, &str) -> bool) -> String {
+    let mut result = String::with_capacity(json.len());
+    while let Some(first) = json.bytes().next() {
+        let token;
+        (token, json) = json.split_at(match first {
+            b'"' => string_length(json.as_bytes()),
+            b'0'..=b'9' => json.find([',', ']', '}']).unwrap_or(json.len()),
+            _ => 1,
+        });
+        let double = (first.is_ascii_digit() && token.contains(['.', 'e', 'E'])).then(|| token.parse::<f64>().ok());
+        let double = double.flatten().filter(|value| value.is_finite()).map(|value| format!("{value:?}"));
+        result += double.as_deref().filter(|double| is_same(token, double)).unwrap_or(token);
+    }
+    result
 }
 
 fn not_json(error: serde_json::Error) -> Error {
@@ -143,7 +167,7 @@ impl<'a> Reader<'a> {
     fn string(&mut self) -> Result<String, Error> {
         let literal = self.advance(string_length(self.rest.as_bytes()));
         let text: String = serde_json::from_str(literal).map_err(not_json)?;
-        self.compact += &quoted(&text);
+        self.compact.extend(["\"", &escaped(&text), "\""]);
         Ok(text)
     }
 

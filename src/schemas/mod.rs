@@ -5,6 +5,7 @@
 
 mod avro;
 mod comparison;
+mod flaws;
 mod json;
 mod json_schema;
 mod limits;
@@ -52,11 +53,14 @@ pub(crate) struct Referenced<'a> {
 }
 
 /// How much of a schema is checked. It changes neither identities nor limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Checks {
     Strict,
     /// Admits flaws that another registry may have admitted, such as invalid names and defaults.
+    #[default]
     Lenient,
+    /// Admits those flaws too, and lists them for [`Schema::new_flaw`].
+    Listing,
 }
 
 /// Why a schema cannot be parsed or compared.
@@ -114,7 +118,10 @@ fn identity(format: Format, text: &str) -> Identity {
 pub(crate) struct Schema {
     text: String,
     normal: String,
-    identity: Identity,
+    /// Both pairs are as written and in normal form.
+    identities: [Identity; 2],
+    spellings: [Identity; 2],
+    flaws: BTreeSet<String>,
     model: Model,
     /// An estimate of the model's heap.
     model_bytes: usize,
@@ -165,9 +172,23 @@ impl Schema {
         if normalize { &self.normal } else { &self.text }
     }
 
-    /// Returns the identity of [`Self::text`]. It does not cover the references.
+    /// Returns the identity of [`Self::text`]. Only that of Avro covers the references.
     pub(crate) fn identity(&self, normalize: bool) -> Identity {
-        if normalize { identity(self.format(), &self.normal) } else { self.identity }
+        self.identities[usize::from(normalize)]
+    }
+
+    /// Returns a narrower identity. Katomic 0.2 has given ids by it, so it chooses among equal versions.
+    pub(crate) fn spelling(&self, normalize: bool) -> Identity {
+        self.spellings[usize::from(normalize)]
+    }
+
+    /// Returns a flaw that the previous version lacks. Both were parsed with [`Checks::Listing`].
+    pub(crate) fn new_flaw(&self, previous: &Self) -> Option<Error> {
+        self.flaws.difference(&previous.flaws).next().cloned().map(Error::Invalid)
+    }
+
+    pub(crate) fn has_flaws(&self) -> bool {
+        !self.flaws.is_empty()
     }
 
     /// Returns the `FileDescriptorProto` of a Protobuf schema in base64.
@@ -175,14 +196,19 @@ impl Schema {
         self.protobuf().map(protobuf::Model::serialized)
     }
 
-    /// Returns the looser identities of a Protobuf schema that has a map beside a nested message.
+    /// Returns the looser identities of a Protobuf schema.
     pub(crate) fn likeness(&self) -> Option<Box<Likeness>> {
-        self.protobuf()?.likeness.clone()
+        Some(self.protobuf()?.likeness.clone())
     }
 
     /// Returns a Protobuf schema with every map as `map<,>`, if that is another schema.
     pub(crate) fn with_short_maps(&self) -> Option<&str> {
         self.protobuf()?.with_short_maps.as_deref()
+    }
+
+    /// Returns a Protobuf schema with its maps after the nested messages, if that is another schema.
+    pub(crate) fn with_maps_last(&self) -> Option<&str> {
+        self.protobuf()?.with_maps_last.as_deref()
     }
 
     fn protobuf(&self) -> Option<&protobuf::Model> {
@@ -194,7 +220,8 @@ impl Schema {
 
     /// Estimates the bytes that the schema holds.
     pub(crate) fn weight(&self) -> usize {
-        size_of::<Self>() + self.text.capacity() + self.normal.capacity() + self.model_bytes
+        let flaws: usize = self.flaws.iter().map(|flaw| 2 * size_of::<String>() + flaw.capacity()).sum();
+        size_of::<Self>() + flaws + self.text.capacity() + self.normal.capacity() + self.model_bytes
     }
 
     /// Returns the first reasons why this schema cannot read what `writer` wrote, or none if it can. The thread needs

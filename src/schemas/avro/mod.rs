@@ -2,6 +2,7 @@
 
 mod compare;
 mod defaults;
+mod identity;
 mod parse;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,8 @@ pub(super) struct Model {
 }
 
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];
+/// The attributes that are not custom properties, on whichever type they stand.
+const RESERVED: [&str; 9] = ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "values"];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Type {

@@ -2,31 +2,37 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Body, Field, Model, Named, PRIMITIVES, Type, TypeId, defaults, split};
+use super::identity::Definitions;
+use super::{Body, Field, Model, Named, PRIMITIVES, RESERVED, Type, TypeId, defaults, split};
+use crate::schemas::flaws::Flaws;
 use crate::schemas::json::Json;
 use crate::schemas::limits::{Elements, MAX_NAME_BYTES, check_chains};
 use crate::schemas::{self, Budget, Checks, Error, Format, Referenced, Schema, identity, is_identifier};
 
 pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -> Result<Schema, Error> {
     let (mut parser, mut elements) = (Parser::default(), Elements::default());
+    let mut definitions = Definitions::default();
     for reference in references {
-        Json::parse(reference.text, &mut elements)
+        let (_, normal) = Json::parse(reference.text, &mut elements)
             .and_then(|(json, _)| parser.schema(json, ""))
             .map_err(|error| error.within("reference", reference.name))?;
+        definitions.add(&normal);
     }
-    parser.strict = checks == Checks::Strict;
+    parser.flaws.checks = checks;
     let (json, text) = Json::parse(text, &mut elements)?;
     let (root, normal) = parser.schema(json, "")?;
     if let Some(name) = parser.names.keys().find(|name| !parser.is_defined(name)) {
         return Err(Error::invalid(format!("the type {name:?} is not defined in the schema or its references")));
     }
-    for (name, id, value) in std::mem::take(&mut parser.defaults) {
-        parser.check_default(id, &value).map_err(|error| error.within("field", &name))?;
+    for (record, name, id, value) in std::mem::take(&mut parser.defaults) {
+        parser.check_default(record, &name, id, &value).map_err(|error| error.within("field", &name))?;
     }
-    let (types, normal) = (parser.types, normal.to_string());
+    let (types, outline, normal) = (parser.types, definitions.add(&normal), normal.to_string());
     check_chains(types.len(), &|id| types[id].parts())?;
     Ok(Schema {
-        identity: identity(Format::Avro, &normal),
+        identities: [definitions.identity(outline, &types, root); 2],
+        spellings: [identity(Format::Avro, &normal); 2],
+        flaws: parser.flaws.listed,
         model: schemas::Model::Avro(Model { types, root }),
         model_bytes: 80 * elements.count() + parser.budget.spent(),
         text,
@@ -34,23 +40,20 @@ pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], check
     })
 }
 
-/// The attributes that are not custom properties, on whichever type they stand.
-const RESERVED: [&str; 9] = ["aliases", "doc", "fields", "items", "name", "namespace", "size", "symbols", "values"];
-
 /// The attributes of a type or a field. Those that Avro does not define stay as they are.
 type Attributes = BTreeMap<String, Json>;
 
 #[derive(Default)]
 struct Parser {
-    strict: bool,
+    flaws: Flaws,
     types: Vec<Type>,
     names: BTreeMap<String, TypeId>,
     /// The types whose definitions have begun and not ended.
     open: Vec<TypeId>,
     /// Equal types without a name share an id, so that two definitions of a name can be compared.
     unnamed: BTreeMap<Type, TypeId>,
-    /// The defaults to check again when all types are defined, each with its field's name and type.
-    defaults: Vec<(String, TypeId, Json)>,
+    /// The defaults to check again when all types are defined, each with its field's record, name and type.
+    defaults: Vec<(TypeId, String, TypeId, Json)>,
     /// Each byte of a name that is kept costs a step.
     budget: Budget,
 }
@@ -113,29 +116,33 @@ impl Parser {
     }
 
     fn check_name(&mut self, name: &str) -> Result<(), Error> {
-        if self.strict && !is_identifier(name) {
-            return Err(Error::invalid(format!("the name {name:?} does not match [A-Za-z_][A-Za-z0-9_]*")));
+        if self.flaws.are_sought() && !is_identifier(name) {
+            self.flaws.add(format!("the name {name:?} does not match [A-Za-z_][A-Za-z0-9_]*"))?;
         }
         self.budget.spend(name.len())
     }
 
     /// Java cannot parse a record, array or map with a custom property that is an integer beyond 64 bits.
-    fn check_properties(&self, object: &Attributes) -> Result<(), Error> {
+    fn check_properties(&mut self, object: &Attributes) -> Result<(), Error> {
         let is_huge = |text: &str| !text.contains(['.', 'e', 'E']) && text.parse::<i64>().is_err();
-        match object
-            .iter()
-            .find(|(key, value)| value.number().is_some_and(is_huge) && !RESERVED.contains(&key.as_str()))
-        {
-            Some((key, _)) if self.strict => Err(expected(key, "within 64 bits")),
-            _ => Ok(()),
-        }
+        object.iter().try_for_each(|(key, value)| {
+            let fits = !value.number().is_some_and(is_huge) || RESERVED.contains(&key.as_str());
+            self.flaws.ensure(fits, key, "must be within 64 bits")
+        })
     }
 
-    fn check_default(&mut self, id: TypeId, value: &Json) -> Result<(), Error> {
-        if defaults::fits(&self.types, &self.open, id, value, &mut self.budget)? {
-            return Ok(());
+    fn check_default(&mut self, record: TypeId, field: &str, id: TypeId, value: &Json) -> Result<(), Error> {
+        match defaults::fits(&self.types, &self.open, id, value, &mut self.budget) {
+            Ok(true) => Ok(()),
+            // The next version may promote the type, or move the record to another namespace.
+            _ if self.flaws.checks == Checks::Listing => {
+                self.budget.spend(1)?;
+                let (_, record) = split(self.types[record].name(), "");
+                self.flaws.add(format!("record {record:?}: field {field:?}: the default {value} does not fit its type"))
+            }
+            Ok(false) => self.flaws.add(format!("the default {value} does not fit the type {}", self.types[id].name())),
+            Err(error) => Err(error),
         }
-        Err(Error::invalid(format!("the default {value} does not fit the type {}", self.types[id].name())))
     }
 
     fn union(&mut self, branches: Vec<Json>, namespace: &str) -> Result<(TypeId, Json), Error> {
@@ -169,12 +176,16 @@ impl Parser {
             "array" => self.part(&mut object, "items", namespace).map(|id| self.intern(Type::Array(id)))?,
             "map" => self.part(&mut object, "values", namespace).map(|id| self.intern(Type::Map(id)))?,
             "record" | "error" | "enum" | "fixed" => self.named(&kind, &mut object, namespace)?,
-            name if self.strict && !PRIMITIVES.contains(&name) => {
-                let kinds = format!("a primitive, record, error, enum, fixed, array or map, not {name:?}");
-                return Err(expected("type", &kinds));
+            name => {
+                if !PRIMITIVES.contains(&name) {
+                    let kinds = "a primitive, record, error, enum, fixed, array or map";
+                    self.flaws.add(format!("\"type\" must be {kinds}, not {name:?}"))?;
+                }
+                if object.len() == 1 {
+                    return self.schema(Json::String(kind), namespace);
+                }
+                self.part(&mut object, "type", namespace)?
             }
-            _ if object.len() == 1 => return self.schema(Json::String(kind), namespace),
-            _ => self.part(&mut object, "type", namespace)?,
         };
         Ok((id, Json::Object(object.into_iter().collect())))
     }
@@ -229,8 +240,8 @@ impl Parser {
         }
         let default = object.get("default").and_then(Json::text);
         let has_default = default.is_some_and(|symbol| symbols.contains(symbol));
-        if self.strict && default.is_some() && !has_default {
-            return Err(expected("default", "one of the symbols"));
+        if let Some(default) = default.filter(|_| !has_default) {
+            self.flaws.add(format!("\"default\" must be one of the symbols, not {default:?}"))?;
         }
         Ok(Body::Enum { symbols, has_default })
     }
@@ -265,9 +276,12 @@ impl Parser {
         }
         if let Some(default) = field.get_mut("default") {
             let is_float = matches!(self.types[type_id], Type::Primitive("float" | "double"));
-            if !(is_float && normalize_float(default)) && self.strict {
-                self.check_default(type_id, default)?;
-                self.defaults.push((name.into(), type_id, default.clone()));
+            if !(is_float && normalize_float(default))
+                && self.flaws.are_sought()
+                && let Some(&record) = self.open.last()
+            {
+                self.check_default(record, name, type_id, default)?;
+                self.defaults.push((record, name.into(), type_id, default.clone()));
             }
         }
         let aliases: Vec<String> = take_aliases(field)?.into_iter().collect();

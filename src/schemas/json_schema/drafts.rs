@@ -10,6 +10,8 @@ pub(super) enum Draft {
     V4,
     V6,
     V7,
+    /// Without `$schema`: draft 7, and each keyword or form that only other drafts have, with its meaning there.
+    Unstated,
     V2019,
     V2020,
 }
@@ -22,6 +24,7 @@ pub(super) enum Shape {
     Text,
     Pattern,
     Number,
+    NumberOrFlag,
     Positive,
     Count,
     List,
@@ -38,16 +41,13 @@ pub(super) enum Shape {
 }
 
 impl Draft {
-    pub(super) const DEFAULT: Self = Self::V7;
-
     /// Returns the draft whose meta-schema is at this URL.
     pub(super) fn from_url(url: &str) -> Option<Self> {
         let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?;
         match address.strip_prefix("json-schema.org/")?.trim_end_matches('#') {
-            "schema" => Some(Self::DEFAULT),
             "draft-04/schema" => Some(Self::V4),
             "draft-06/schema" => Some(Self::V6),
-            "draft-07/schema" => Some(Self::V7),
+            "schema" | "draft-07/schema" => Some(Self::V7),
             "draft/2019-09/schema" => Some(Self::V2019),
             "draft/2020-12/schema" => Some(Self::V2020),
             _ => None,
@@ -56,13 +56,14 @@ impl Draft {
 
     /// Returns the shape of a keyword, if the draft has it.
     pub(super) fn shape(self, keyword: &str) -> Option<Shape> {
-        use Draft::{V4, V6, V7, V2019, V2020};
+        use Draft::{Unstated, V4, V6, V7, V2019, V2020};
         let (since, shape) = match keyword {
             "id" if self == V4 => (V4, Shape::Text),
             "exclusiveMinimum" | "exclusiveMaximum" if self == V4 => (V4, Shape::Flag),
+            "exclusiveMinimum" | "exclusiveMaximum" if self == Unstated => (V4, Shape::NumberOrFlag),
             "items" if self < V2020 => (V4, Shape::SchemaOrList),
             "additionalItems" if self < V2020 => (V4, Shape::SchemaOrFlag),
-            "$recursiveRef" if self == V2019 => (V2019, Shape::Text),
+            "$recursiveRef" if self < V2020 => (V2019, Shape::Text),
             "$schema" | "$ref" | "title" | "description" | "format" => (V4, Shape::Text),
             "type" => (V4, Shape::Types),
             "enum" => (V4, Shape::List),
@@ -97,7 +98,18 @@ impl Draft {
             "prefixItems" => (V2020, Shape::SchemaList),
             _ => return None,
         };
-        (self >= since).then_some(shape)
+        (self >= since || self == Unstated).then_some(shape)
+    }
+
+    /// Whether all that stands beside a `$ref` is ignored, as up to draft 7.
+    pub(super) fn has_only_ref(self, json: &Json) -> bool {
+        let Some(target) = json.get("$ref").and_then(Json::text) else { return false };
+        let is_newer =
+            |(keyword, _): &(String, Json)| Self::V7.shape(keyword).is_none() && self.shape(keyword).is_some();
+        match self {
+            Self::Unstated => !target.contains("/$defs/") && !json.members().into_iter().flatten().any(is_newer),
+            stated => stated < Self::V2019,
+        }
     }
 
     pub(super) fn is_schema(self, value: &Json) -> bool {
@@ -120,6 +132,7 @@ impl Draft {
             Shape::Text => (value.text().is_some(), "a string"),
             Shape::Pattern => (value.text().is_some_and(patterns::is_balanced), "a regular expression"),
             Shape::Number => (number.is_some(), "a number"),
+            Shape::NumberOrFlag => (number.is_some() || is(Shape::Flag, value), "a number"),
             Shape::Positive => (number > Some(Decimal::ZERO), "a number above 0"),
             Shape::Count => (number.is_some_and(|n| n.is_integer() && n >= Decimal::ZERO), "an integer of at least 0"),
             Shape::List => (value.items().is_some(), "an array"),

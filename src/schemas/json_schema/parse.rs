@@ -7,10 +7,11 @@ use url::Url;
 
 use super::drafts::{Draft, Shape};
 use super::rules::Keywords;
-use super::{EVERY_TYPE, Model, NodeId, Rule, Test};
+use super::{Decimal, EVERY_TYPE, Model, NodeId, Rule, Test};
 use crate::schemas::comparison::Segment::{self, Index, Name};
 use crate::schemas::comparison::pointer;
-use crate::schemas::json::Json;
+use crate::schemas::flaws::Flaws;
+use crate::schemas::json::{Json, with_doubles};
 use crate::schemas::limits::{Elements, check_chains};
 use crate::schemas::{self, Budget, Checks, Error, Format, Referenced, Schema, identity};
 
@@ -23,9 +24,37 @@ pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], check
     for Referenced { name, text } in references {
         documents.push((*name, Json::parse(text, &mut elements).map_err(|error| error.within("reference", name))?.0));
     }
-    let mut parser = Parser { nodes: vec![Vec::new()], ..Parser::default() };
-    let (root, scope) = parser.document(&json, nowhere(), Draft::DEFAULT, checks)?;
-    for (name, document) in &documents {
+    let read_as = |draft, checks| read(&json, &documents, draft, checks);
+    let (model, flaws) = read_as(Draft::Unstated, checks).or_else(|error| {
+        // Confluent takes draft 7, and Redpanda any draft that fits. The meaning must not depend on the checks.
+        let is_stated = json.get("$schema").and_then(Json::text).and_then(Draft::from_url).is_some();
+        let fits = |checks, drafts: &[Draft]| drafts.iter().find_map(|draft| read_as(*draft, checks).ok());
+        if is_stated {
+            return Err(error);
+        }
+        let (model, flaws) = fits(checks, &[Draft::V7, Draft::V4]).ok_or(error)?;
+        let lenient = flaws.are_sought().then(|| fits(Checks::Lenient, &[Draft::Unstated, Draft::V7]));
+        Ok((lenient.flatten().map_or(model, |(model, _)| model), flaws))
+    })?;
+    let rules: usize = model.nodes.iter().flatten().map(|rule| size_of::<Rule>() + 96 * rule.steps).sum();
+    let normal = json.to_string();
+    let is_same = |one: &str, other: &str| Decimal::parse(one) == Decimal::parse(other);
+    Ok(Schema {
+        identities: [&text, &normal].map(|text| identity(Format::Json, &with_doubles(text, is_same))),
+        spellings: [&text, &normal].map(|text| identity(Format::Json, text)),
+        flaws: flaws.listed,
+        model_bytes: rules + 64 * model.nodes.len(),
+        model: schemas::Model::Json(model),
+        text,
+        normal,
+    })
+}
+
+/// Reads a schema and its references. `draft` holds unless the schema states one.
+fn read(json: &Json, documents: &[(&str, Json)], draft: Draft, checks: Checks) -> Result<(Model, Flaws), Error> {
+    let mut parser = Parser { nodes: vec![Vec::new()], flaws: Flaws::new(checks), ..Parser::default() };
+    let (root, scope) = parser.document(json, nowhere(), draft, checks)?;
+    for (name, document) in documents {
         let base = parser.join(&scope.base, name)?;
         let read = parser.document(document, base, scope.draft, Checks::Lenient);
         parser.by_name.insert(name, read.map_err(|error| error.within("reference", name))?.1);
@@ -37,14 +66,7 @@ pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], check
     }
     let nodes = parser.nodes;
     check_chains(nodes.len(), &|id| nodes[id].iter().flat_map(|rule| rule.parts.iter().copied()).collect())?;
-    let rules: usize = nodes.iter().flatten().map(|rule| size_of::<Rule>() + 96 * rule.steps).sum();
-    Ok(Schema {
-        identity: identity(Format::Json, &text),
-        normal: json.to_string(),
-        model_bytes: rules + 64 * nodes.len(),
-        model: schemas::Model::Json(Model { nodes, root }),
-        text,
-    })
+    Ok((Model { nodes, root }, parser.flaws))
 }
 
 /// Returns the base of a document without `$id`. URLs here are only ever keys.
@@ -74,6 +96,7 @@ struct Parser<'a> {
     unresolved: Vec<(NodeId, &'a str, Scope<'a>)>,
     path: Vec<Segment<'a>>,
     budget: Budget,
+    flaws: Flaws,
 }
 
 impl<'a> Parser<'a> {
@@ -84,7 +107,7 @@ impl<'a> Parser<'a> {
         draft: Draft,
         checks: Checks,
     ) -> Result<(NodeId, Scope<'a>), Error> {
-        let outer = Rc::new(Resource { json, base: base.clone(), draft: draft_of(json, draft, checks)?, checks });
+        let outer = Rc::new(Resource { json, base: base.clone(), draft: self.draft_of(json, draft, checks)?, checks });
         let scope = self.enter(json, &outer)?;
         self.by_url.entry(base).or_insert_with(|| scope.clone());
         Ok((self.node(json, &outer)?, scope))
@@ -107,7 +130,7 @@ impl<'a> Parser<'a> {
         if address.is_empty() || beside_ref {
             return Ok(outer.clone());
         }
-        let (base, draft) = (self.join(&outer.base, address)?, draft_of(json, outer.draft, outer.checks)?);
+        let (base, draft) = (self.join(&outer.base, address)?, self.draft_of(json, outer.draft, outer.checks)?);
         let scope = Rc::new(Resource { json, base: base.clone(), draft, checks: outer.checks });
         self.by_url.entry(base).or_insert_with(|| scope.clone());
         Ok(scope)
@@ -141,7 +164,10 @@ impl<'a> Parser<'a> {
             match scope.draft.check(shape, value) {
                 Ok(()) => keywords.insert(keyword, value, self.subschemas(shape, value, scope)?),
                 Err(_) if scope.checks == Checks::Lenient => {}
-                Err(wanted) => return Err(Error::invalid(format!("{} must be {wanted}", pointer(&self.path)))),
+                Err(wanted) => {
+                    self.budget.spend(16 * self.path.len())?;
+                    self.flaws.add(format!("{} must be {wanted}", pointer(&self.path)))?;
+                }
             }
             self.path.pop();
         }
@@ -153,12 +179,16 @@ impl<'a> Parser<'a> {
         for target in ["$ref", "$recursiveRef", "$dynamicRef"].into_iter().filter_map(text) {
             self.unresolved.push((id, target, scope.clone()));
         }
-        // The older drafts ignore all that stands beside a `$ref`.
-        Ok(if scope.draft < Draft::V2019 && text("$ref").is_some() {
-            Vec::new()
-        } else {
-            keywords.rules(id, scope.draft)
-        })
+        Ok(if scope.draft.has_only_ref(json) { Vec::new() } else { keywords.rules(id, scope.draft) })
+    }
+
+    fn draft_of(&mut self, json: &Json, outer: Draft, checks: Checks) -> Result<Draft, Error> {
+        let Some(url) = json.get("$schema").and_then(Json::text) else { return Ok(outer) };
+        let draft = Draft::from_url(url);
+        if draft.is_none() && checks != Checks::Lenient {
+            self.flaws.add(format!("$schema {url:?} is none of the drafts 4, 6, 7, 2019-09 and 2020-12"))?;
+        }
+        Ok(draft.unwrap_or(outer))
     }
 
     /// Reads the subschemas in the value of a keyword.
@@ -221,10 +251,4 @@ impl<'a> Parser<'a> {
 fn id_of(json: &Json, draft: Draft) -> (&str, &str) {
     let id = json.get(if draft == Draft::V4 { "id" } else { "$id" }).and_then(Json::text).unwrap_or("");
     id.split_once('#').unwrap_or((id, ""))
-}
-
-fn draft_of(json: &Json, outer: Draft, checks: Checks) -> Result<Draft, Error> {
-    let Some(url) = json.get("$schema").and_then(Json::text) else { return Ok(outer) };
-    let draft = Draft::from_url(url).or((checks == Checks::Lenient).then_some(outer));
-    draft.ok_or_else(|| Error::invalid(format!("$schema {url:?} is none of the drafts 4, 6, 7, 2019-09 and 2020-12")))
 }

@@ -129,9 +129,8 @@ impl<'a> Keywords<'a> {
         if let Some(part) = self.part("propertyNames") {
             add("propertyNames", Test::PropertyNames, vec![part]);
         }
-        let keywords: &[_] =
-            if draft < Draft::V2019 { &["dependencies"] } else { &["dependentRequired", "dependentSchemas"] };
-        for keyword in keywords {
+        let keywords = ["dependencies", "dependentRequired", "dependentSchemas"];
+        for keyword in keywords.into_iter().filter(|keyword| draft < Draft::V2019 || *keyword != "dependencies") {
             let mut parts = self.parts(keyword).iter().copied();
             for (name, value) in self.members(keyword) {
                 match sorted_names(value) {

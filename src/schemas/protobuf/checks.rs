@@ -6,8 +6,9 @@ use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto};
 use prost_reflect::{FileDescriptor, Kind, Syntax};
 
+use crate::schemas::flaws::Flaws;
 use crate::schemas::limits::{Elements, MAX_NAME_BYTES};
-use crate::schemas::{Checks, Error, is_identifier};
+use crate::schemas::{Error, is_identifier};
 
 /// The linker compares each field with each range of its message.
 const MAX_RANGES: usize = 1000;
@@ -21,11 +22,11 @@ pub(super) type Extended = BTreeMap<i32, Vec<String>>;
 
 pub(super) fn before_linking(
     file: &FileDescriptorProto,
-    checks: Checks,
+    flaws: &mut Flaws,
     elements: &mut Elements,
     extended: &mut Extended,
 ) -> Result<(), Error> {
-    let mut checker = Checker { strict: checks == Checks::Strict, elements, extended };
+    let mut checker = Checker { flaws, elements, extended };
     let mut imports = BTreeSet::new();
     file.dependency.iter().try_for_each(|name| ensure(imports.insert(name), name, "is imported twice"))?;
     let marked = file.public_dependency.len() + file.weak_dependency.len();
@@ -41,7 +42,7 @@ pub(super) fn before_linking(
 
 /// A `scope` in its methods is the length of the enclosing full name.
 struct Checker<'a> {
-    strict: bool,
+    flaws: &'a mut Flaws,
     elements: &'a mut Elements,
     extended: &'a mut Extended,
 }
@@ -114,13 +115,28 @@ impl Checker<'_> {
         ranges(enumeration.name(), reserved.collect())
     }
 
-    fn reserved_names<'a>(&self, names: &[String], mut used: impl Iterator<Item = &'a str>) -> Result<(), Error> {
+    fn reserved_names<'a>(&mut self, names: &[String], mut used: impl Iterator<Item = &'a str>) -> Result<(), Error> {
         let mut reserved = BTreeSet::new();
-        for name in names.iter().filter(|_| self.strict) {
-            ensure(reserved.insert(name.as_str()), name, "is reserved twice")?;
+        for name in names {
+            self.flaws.ensure(reserved.insert(name.as_str()), name, "is reserved twice")?;
         }
-        used.try_for_each(|name| ensure(!reserved.contains(name), name, "is a reserved name"))
+        used.try_for_each(|name| self.flaws.ensure(!reserved.contains(name), name, "is a reserved name"))
     }
+}
+
+/// Moves the value 0 to the front of each enum, as proto3 asks. Confluent's normal form has negative values before it.
+pub(super) fn put_zero_first(
+    messages: &mut [DescriptorProto],
+    enums: &mut [EnumDescriptorProto],
+    flaws: &mut Flaws,
+) -> Result<(), Error> {
+    for enumeration in enums {
+        if let Some(zero @ 1..) = enumeration.value.iter().position(|value| value.number() == 0) {
+            flaws.add(format!("the first value of {:?} must be 0 in proto3", enumeration.name()))?;
+            enumeration.value[..=zero].rotate_right(1);
+        }
+    }
+    messages.iter_mut().try_for_each(|message| put_zero_first(&mut message.nested_type, &mut message.enum_type, flaws))
 }
 
 /// Checks a default of type `bytes`. The linker can panic on non-ASCII characters, and on an escape above `\377`.
@@ -155,33 +171,53 @@ fn map_entry(message: &DescriptorProto) -> Result<(), Error> {
     ensure(is_entry || !(spelled_out || options.map_entry()), message.name(), "is not a valid map entry")
 }
 
-pub(super) fn after_linking(file: &FileDescriptor) -> Result<(), Error> {
+pub(super) fn after_linking(file: &FileDescriptor, flaws: &mut Flaws) -> Result<(), Error> {
     let (pool, proto3) = (file.parent_pool(), file.syntax() == Syntax::Proto3);
     for enumeration in pool.all_enums().filter(|one| one.parent_file() == *file) {
         let (name, proto) = (enumeration.full_name(), enumeration.enum_descriptor_proto());
         let has_aliases = BTreeSet::from_iter(proto.value.iter().map(|value| value.number())).len() < proto.value.len();
         let allows_aliases = proto.options.as_ref().is_some_and(|options| options.allow_alias());
-        ensure(has_aliases || !allows_aliases, name, "allows aliases, but has none")?;
+        flaws.ensure(has_aliases || !allows_aliases, name, "allows aliases, but has none")?;
     }
     for message in pool.all_messages().filter(|one| one.parent_file() == *file) {
-        ensure(!proto3 || message.extension_ranges().len() == 0, message.full_name(), "has extensions in proto3")?;
+        flaws.ensure(
+            !proto3 || message.extension_ranges().len() == 0,
+            message.full_name(),
+            "has extensions in proto3",
+        )?;
         for field in message.fields() {
             let (name, kind) = (field.full_name(), field.kind());
             let options = field.field_descriptor_proto().options.clone().unwrap_or_default();
             let packable = field.is_list() && !matches!(kind, Kind::String | Kind::Bytes | Kind::Message(_));
-            ensure(packable || !options.packed(), name, "is packed, but not a repeated number")?;
-            ensure(kind.as_message().is_some() || !options.lazy(), name, "is lazy, but not a message")?;
+            flaws.ensure(packable || !options.packed(), name, "is packed, but not a repeated number")?;
+            flaws.ensure(kind.as_message().is_some() || !options.lazy(), name, "is lazy, but not a message")?;
             let is_long = matches!(kind, Kind::Int64 | Kind::Uint64 | Kind::Sint64 | Kind::Fixed64 | Kind::Sfixed64);
-            ensure(is_long || options.jstype.unwrap_or(0) == 0, name, "has a jstype, but is not a 64-bit integer")?;
+            flaws.ensure(
+                is_long || options.jstype.unwrap_or(0) == 0,
+                name,
+                "has a jstype, but is not a 64-bit integer",
+            )?;
             let Kind::Enum(values) = kind else { continue };
-            ensure(!proto3 || values.parent_file().syntax() == Syntax::Proto3, name, "uses a proto2 enum in proto3")?;
+            flaws.ensure(
+                !proto3 || values.parent_file().syntax() == Syntax::Proto3,
+                name,
+                "uses a proto2 enum in proto3",
+            )?;
             let begins_with_zero = values.enum_descriptor_proto().value[0].number() == 0;
-            ensure(begins_with_zero || !message.is_map_entry(), name, "needs an enum that begins with the value 0")?;
+            flaws.ensure(
+                begins_with_zero || !message.is_map_entry(),
+                name,
+                "needs an enum that begins with the value 0",
+            )?;
         }
     }
     for extension in pool.all_extensions().filter(|one| one.parent_file() == *file) {
         let (name, extended) = (extension.full_name(), extension.containing_message());
-        ensure(!proto3 || extended.package_name() == "google.protobuf", name, "may only extend options in proto3")?;
+        flaws.ensure(
+            !proto3 || extended.package_name() == "google.protobuf",
+            name,
+            "may only extend options in proto3",
+        )?;
     }
     Ok(())
 }

@@ -42,6 +42,10 @@ fn own(messages: &[Message]) -> impl Iterator<Item = (&str, usize)> {
     own.map(|(message, at)| (message.full_name.as_str(), at))
 }
 
+fn short_name(message: &Message) -> &str {
+    message.full_name.rsplit('.').next().unwrap_or_default()
+}
+
 /// Returns one name for all kinds that can decode each other.
 fn wire_group(kind: &str) -> &str {
     match kind {
@@ -56,7 +60,9 @@ fn wire_group(kind: &str) -> &str {
 
 impl<'a> Walk<'a> {
     fn file(&mut self) -> Verdict {
-        let readers: BTreeMap<_, _> = own(self.reader).collect();
+        // A message may move into an import.
+        let readers = self.reader.iter().zip(0..).filter(|(message, _)| !message.is_map_entry);
+        let readers: BTreeMap<_, _> = readers.map(|(message, at)| (message.full_name.as_str(), at)).collect();
         self.all(own(self.writer), |this, (name, writer)| {
             this.at(&[Name(name)], |this| match readers.get(name) {
                 Some(reader) => this.message(*reader, writer),
@@ -96,11 +102,12 @@ impl<'a> Walk<'a> {
             let (new, old) = (&self.reader[reader], &self.writer[writer]);
             self.progress.budget.read(&new.full_name)?;
             // A map's message is named after its field, which may be renamed.
-            if new.full_name != old.full_name && !(new.is_map_entry && old.is_map_entry) {
+            if short_name(new) != short_name(old) && !(new.is_map_entry && old.is_map_entry) {
                 return changed(self, "FIELD_NAMED_TYPE_CHANGED", &new.full_name, &old.full_name);
             }
             // The writer's own messages are compared under their own paths.
-            return if old.is_imported || old.is_map_entry { self.message(reader, writer) } else { Ok(true) };
+            let is_paired = !old.is_imported && !old.is_map_entry && new.full_name == old.full_name;
+            return if is_paired { Ok(true) } else { self.message(reader, writer) };
         }
         match read.label.zip(written.label) {
             Some((new, old)) if new != old && wire_group(read.kind) != "bytes" => {

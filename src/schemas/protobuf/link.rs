@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::{DecodeContext, decode_key, skip_field};
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{DescriptorPool, FileDescriptor, ReflectMessage};
+use prost_reflect::{DescriptorPool, FileDescriptor, Kind, ReflectMessage};
 
+use super::unresolved::{self, Extensions, Unresolved};
 use super::{as_descriptor, builtin, checks, measure, not_a_descriptor};
+use crate::schemas::flaws::Flaws;
 use crate::schemas::limits::{Elements, MAX_NAME_BYTES};
 use crate::schemas::{Checks, Error, Referenced, without_bom};
 
@@ -15,6 +17,8 @@ use crate::schemas::{Checks, Error, Referenced, without_bom};
 const OWN_NAME: &str = "<schema>";
 /// The linker's time grows with the square of the source positions, so larger schemas get errors without lines.
 const MAX_ELEMENTS_WITH_POSITIONS: usize = 10_000;
+/// The options that decide how a file is linked or a record is encoded.
+const ESSENTIAL_OPTIONS: [&str; 4] = ["allow_alias", "map_entry", "message_set_wire_format", "packed"];
 
 pub(super) struct Linked {
     pub(super) file: FileDescriptor,
@@ -22,29 +26,68 @@ pub(super) struct Linked {
     pub(super) header: FileDescriptorProto,
     /// The full names of the entry messages that a text declares by `map<,>`.
     pub(super) implied: BTreeSet<String>,
+    pub(super) unresolved: Unresolved,
+    /// The imports that neither a reference nor a client supplies.
+    pub(super) absent: BTreeSet<String>,
+    pub(super) flaws: Flaws,
 }
 
 impl Linked {
-    /// Encodes the file, with its custom options.
+    /// Encodes the file with its resolved options, and without the absent imports, on which a client would fail.
     pub(super) fn descriptor(&self) -> Result<Vec<u8>, Error> {
         // Clients replace the name.
-        with_header(
-            &self.file.encode_to_vec(),
-            &FileDescriptorProto { name: Some("default".into()), ..self.header.clone() },
-        )
+        let mut header = FileDescriptorProto { name: Some("default".into()), ..FileDescriptorProto::default() };
+        let is_needed =
+            |name: &String| !self.absent.contains(name) || name == builtin::VALIDATE && self.uses_types_of(name);
+        let needed = self.header.dependency.iter().zip(0..).filter(|(name, _)| is_needed(name));
+        for ((name, old), new) in needed.zip(0..) {
+            header.dependency.push(name.clone());
+            header.public_dependency.extend(self.header.public_dependency.contains(&old).then_some(new));
+            header.weak_dependency.extend(self.header.weak_dependency.contains(&old).then_some(new));
+        }
+        with_header(&self.file.encode_to_vec(), &header)
+    }
+
+    fn uses_types_of(&self, import: &str) -> bool {
+        let is_there = |kind: Kind| kind.as_message().is_some_and(|message| message.parent_file().name() == import);
+        let pool = self.file.parent_pool();
+        let mut messages = pool.all_messages().filter(|one| one.parent_file() == self.file);
+        let mut extensions = pool.all_extensions().filter(|one| one.parent_file() == self.file);
+        messages.any(|message| message.fields().any(|field| is_there(field.kind())))
+            || extensions.any(|one| is_there(one.kind()) || is_there(Kind::Message(one.containing_message())))
     }
 }
 
+/// Links a schema. The linker does not tell which options it refuses, so after a failure it gets only the essential
+/// ones: first of the references, and then of the schema too.
 pub(super) fn link(text: &str, references: &[Referenced<'_>], checks: Checks) -> Result<Linked, Error> {
-    let references = references.iter().map(|reference| (reference.name, reference.text)).collect();
-    let mut linker = Linker { references, ..Linker::default() };
-    let source = linker.read(OWN_NAME, text, checks)?;
-    let mut implied = BTreeSet::new();
-    if source.encoded.is_none() {
-        find_implied(source.file.package(), &source.file.message_type, &mut implied);
+    let (mut stripped, mut own_failure) = (Stripped::default(), None);
+    loop {
+        let references = references.iter().map(|reference| (reference.name, reference.text)).collect();
+        let mut linker = Linker { references, stripped, flaws: Flaws::new(checks), ..Linker::default() };
+        own_failure.iter().try_for_each(|problem| linker.flaws.add(problem))?;
+        match (linker.link(text), linker.failure) {
+            (Err(_), Some(Failure::Reference)) if !stripped.references => stripped.references = true,
+            (Err(_), Some(Failure::Own(problem))) if !stripped.own && checks != Checks::Strict => {
+                (stripped.own, own_failure) = (true, Some(problem));
+            }
+            (result, _) => return result,
+        }
     }
-    let header = linker.add(OWN_NAME, source)?;
-    Ok(Linked { file: linker.pool.get_file_by_name(OWN_NAME).expect("it was just added"), header, implied })
+}
+
+/// The files that keep only their essential options.
+#[derive(Clone, Copy, Default)]
+struct Stripped {
+    references: bool,
+    own: bool,
+}
+
+/// The file that the linker has refused.
+enum Failure {
+    Reference,
+    /// With the problem, but not its line.
+    Own(String),
 }
 
 /// Until a text is linked, the option of an entry that it spells out is uninterpreted.
@@ -99,10 +142,28 @@ struct Linker<'a> {
     exports: BTreeMap<String, Option<BTreeSet<String>>>,
     elements: Elements,
     extended: checks::Extended,
+    extensions: Extensions,
+    absent: BTreeSet<String>,
+    stripped: Stripped,
+    failure: Option<Failure>,
+    /// Those of the schema itself. A reference may have any.
+    flaws: Flaws,
 }
 
 impl Linker<'_> {
-    fn read(&mut self, name: &str, text: &str, checks: Checks) -> Result<Source, Error> {
+    fn link(&mut self, text: &str) -> Result<Linked, Error> {
+        let source = self.read(OWN_NAME, text)?;
+        let mut implied = BTreeSet::new();
+        if source.encoded.is_none() {
+            find_implied(source.file.package(), &source.file.message_type, &mut implied);
+        }
+        let (header, unresolved) = self.add(OWN_NAME, source)?;
+        let file = self.pool.get_file_by_name(OWN_NAME).expect("it was just added");
+        let (absent, flaws) = (std::mem::take(&mut self.absent), std::mem::take(&mut self.flaws));
+        Ok(Linked { file, header, implied, unresolved, absent, flaws })
+    }
+
+    fn read(&mut self, name: &str, text: &str) -> Result<Source, Error> {
         let encoded = as_descriptor(text);
         let no_editions = || Error::invalid("Protobuf editions are not supported: use proto2 or proto3");
         let mut file = if let Some(bytes) = &encoded {
@@ -121,7 +182,12 @@ impl Linker<'_> {
         if self.elements.count() > MAX_ELEMENTS_WITH_POSITIONS {
             file.source_code_info = None;
         }
-        checks::before_linking(&file, checks, &mut self.elements, &mut self.extended)?;
+        let flaws = if name == OWN_NAME { &mut self.flaws } else { &mut Flaws::default() };
+        checks::before_linking(&file, flaws, &mut self.elements, &mut self.extended)?;
+        if file.syntax() == "proto3" {
+            checks::put_zero_first(&mut file.message_type, &mut file.enum_type, flaws)?;
+        }
+        self.extensions.add(&file);
         Ok(Source { file, encoded })
     }
 
@@ -134,18 +200,57 @@ impl Linker<'_> {
             // The linker relies on its own descriptor.proto, so no reference replaces one of its files.
             let source = if let Some(known) = DescriptorPool::global().get_file_by_name(name) {
                 Source { file: known.file_descriptor_proto().clone(), encoded: None }
+            } else if let Some(text) = self.references.get(name).copied().or_else(|| builtin::text(name)) {
+                self.read(name, text).map_err(|error| error.within("reference", name))?
             } else {
-                let missing = || Error::invalid(format!("the import {name:?} is neither a reference nor built in"));
-                let text = self.references.get(name).copied().or_else(|| builtin::text(name)).ok_or_else(missing)?;
-                self.read(name, text, Checks::Lenient).map_err(|error| error.within("reference", name))?
+                self.absent.insert(name.into());
+                if name != builtin::VALIDATE {
+                    // As many as there may be references.
+                    self.elements.add(250)?;
+                    return Ok(BTreeSet::new());
+                }
+                self.read(name, &builtin::validate_names())?
             };
             self.add(name, source)?;
         }
         self.exports[name].clone().ok_or_else(|| Error::invalid(format!("{name:?} imports itself")))
     }
 
-    /// Links a file, and returns its imports.
-    fn add(&mut self, name: &str, Source { mut file, encoded }: Source) -> Result<FileDescriptorProto, Error> {
+    /// Returns whether a file seems to use Confluent's options, and no other file than theirs defines them.
+    fn needs_meta(&self, file: &mut FileDescriptorProto, encoded: Option<&[u8]>) -> bool {
+        /// How a descriptor begins an option with their number.
+        const KEY: [u8; 2] = [0x82, 0x44];
+        let is_linked = self.pool.get_file_by_name(builtin::META).is_some();
+        let mut is_used = encoded.is_some_and(|bytes| bytes.windows(2).any(|pair| pair == KEY));
+        unresolved::take(file, &mut |option| {
+            is_used |=
+                unresolved::name(option).starts_with("confluent.") && (is_linked || !self.extensions.resolve(option));
+            false
+        });
+        is_used && (is_linked || !self.extended.contains_key(&builtin::META_NUMBER))
+    }
+
+    /// Takes the options without a definition out of a file.
+    fn take_unresolved(&mut self, name: &str, file: &mut FileDescriptorProto) -> Result<Unresolved, Error> {
+        let (is_own, mut result) = (name == OWN_NAME, Ok(()));
+        let is_stripped = if is_own { self.stripped.own } else { self.stripped.references };
+        let taken = unresolved::take(file, &mut |option| {
+            let (is_defined, name) = (self.extensions.resolve(option), unresolved::name(option));
+            let is_supplied = self.absent.contains(builtin::VALIDATE) && builtin::VALIDATE_OPTIONS.contains(&name);
+            if is_own && !is_defined && !is_supplied && result.is_ok() {
+                result = self.flaws.add(format!("the option ({name}) is not defined in the schema or its imports"));
+            }
+            !is_defined || is_stripped && !ESSENTIAL_OPTIONS.contains(&name)
+        });
+        result.map(|()| taken)
+    }
+
+    /// Links a file, and returns its imports and its unresolved options.
+    fn add(
+        &mut self,
+        name: &str,
+        Source { mut file, encoded }: Source,
+    ) -> Result<(FileDescriptorProto, Unresolved), Error> {
         let header = FileDescriptorProto {
             dependency: std::mem::take(&mut file.dependency),
             public_dependency: std::mem::take(&mut file.public_dependency),
@@ -158,13 +263,20 @@ impl Linker<'_> {
         let (mut visible, mut exports) = (BTreeSet::new(), BTreeSet::from([name.to_owned()]));
         for (position, import) in (0..).zip(&header.dependency) {
             let files = self.import(import)?;
+            if files.is_empty() && name == OWN_NAME {
+                self.flaws.add(format!("the import {import:?} is neither a reference nor built in"))?;
+            }
             self.elements.add(files.iter().map(|name| 1 + name.len() / 32).sum())?;
             if header.public_dependency.contains(&position) {
                 exports.extend(files.iter().cloned());
             }
             visible.extend(files);
         }
+        if !visible.contains(builtin::META) && self.needs_meta(&mut file, encoded.as_deref()) {
+            visible.extend(self.import(builtin::META)?);
+        }
         self.exports.insert(name.into(), Some(exports));
+        let (is_own, unresolved) = (name == OWN_NAME, self.take_unresolved(name, &mut file)?);
         let (name, dependency) = (Some(name.into()), visible.into_iter().collect());
         let added = match encoded {
             Some(bytes) => {
@@ -173,7 +285,11 @@ impl Linker<'_> {
             }
             None => self.pool.add_file_descriptor_proto(FileDescriptorProto { name, dependency, ..file }),
         };
-        added.map_err(|error| Error::invalid(format!("{error:?}")))?;
-        Ok(header)
+        added.map(|()| (header, unresolved)).map_err(|error| {
+            self.failure = Some(if is_own { Failure::Own(error.to_string()) } else { Failure::Reference });
+            let absent = self.absent.iter().find(|name| *name != builtin::VALIDATE);
+            let cause = absent.map(|name| format!("the import {name:?} is neither a reference nor built in: "));
+            Error::invalid(format!("{}{error:?}", cause.unwrap_or_default()))
+        })
     }
 }

@@ -23,6 +23,8 @@ pub(super) fn text(source: &str, elements: &mut Elements) -> Result<String, Erro
     // The parser copies the options of `extensions 1, 2 [...]` for each range, so they count as often.
     let (mut ranges, mut ranges_depth) = (1, None);
     let mut previous = [""; 2];
+    // The parser takes a list or `-inf` as an option's value only in braces. They end at this depth.
+    let mut braced = None;
     while !rest.is_empty() {
         let line = || 1 + result.matches('\n').count();
         let length = token_length(rest).map_err(|problem| Error::invalid(format!("line {}: {problem}", line())))?;
@@ -55,13 +57,19 @@ pub(super) fn text(source: &str, elements: &mut Elements) -> Result<String, Erro
             _ => {}
         }
         elements.add((1 + dots / 8 + token.len() / 64) * if in_options { ranges } else { 1 })?;
-        result += token;
+        let is_negative_word = token == "-" && previous[0] != "default" && rest.starts_with(char::is_alphabetic);
+        if previous[1] == "=" && braced.is_none() && (token == "[" || is_negative_word) {
+            braced = Some(brackets - usize::from(token == "["));
+            result.extend(["{", token]);
+        } else {
+            result.extend([token, braced.take_if(|depth| *depth == brackets).map_or("", |_| "}")]);
+        }
         previous = [previous[1], token];
     }
     Ok(result)
 }
 
-fn token_length(text: &str) -> Result<usize, String> {
+pub(super) fn token_length(text: &str) -> Result<usize, String> {
     let is_word = |c: &u8| c.is_ascii_alphanumeric() || b"_.".contains(c);
     let bytes = text.as_bytes();
     let line = || text.find('\n').unwrap_or(text.len());

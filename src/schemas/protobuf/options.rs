@@ -3,25 +3,38 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use prost_reflect::{DynamicMessage, FileDescriptor, Kind, ReflectMessage, Value};
+use prost_reflect::{DynamicMessage, Kind, ReflectMessage, Value};
 
-use super::not_a_descriptor;
-use crate::schemas::{Budget, Checks, Error};
+use super::link::Linked;
+use super::{builtin, not_a_descriptor};
+use crate::schemas::{Budget, Error};
 
-pub(super) struct Options {
-    file: FileDescriptor,
+/// Which options are printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kept {
+    All,
+    Resolved,
+    /// Those that Confluent keeps of a descriptor: its own, and most standard ones.
+    ByConfluent,
+}
+
+const UNKNOWN_TO_CONFLUENT: [&str; 5] =
+    ["deprecated_legacy_json_field_conflicts", "lazy", "message_set_wire_format", "unverified_lazy", "weak"];
+
+pub(super) struct Options<'a> {
+    linked: &'a Linked,
+    kept: Kept,
     /// The file as a message, once it was needed.
     decoded: Option<DynamicMessage>,
     /// The names inside packages and messages, which could hide the first part of an option's full name.
     inner_names: BTreeSet<String>,
-    checks: Checks,
     /// Each printed byte of a name costs a step, since two bytes of a descriptor can stand for a long name.
     budget: Budget,
 }
 
-impl Options {
-    pub(super) fn new(file: &FileDescriptor, checks: Checks) -> Self {
-        let pool = file.parent_pool();
+impl<'a> Options<'a> {
+    pub(super) fn new(linked: &'a Linked, kept: Kept) -> Self {
+        let pool = linked.file.parent_pool();
         let mut inner_names = BTreeSet::new();
         let mut add = |full_name: &str| inner_names.extend(full_name.split('.').skip(1).map(str::to_owned));
         if pool.all_extensions().len() > 0 {
@@ -31,32 +44,40 @@ impl Options {
             pool.services().for_each(|service| add(service.full_name()));
             pool.all_extensions().for_each(|extension| add(extension.full_name()));
         }
-        Self { file: file.clone(), decoded: None, inner_names, checks, budget: Budget::default() }
+        Self { linked, kept, decoded: None, inner_names, budget: Budget::default() }
     }
 
     /// Lists the options of an extension range of the message at `path`. The library has no accessor for them.
     pub(super) fn of_range(&mut self, path: &[i32], position: usize) -> Result<Vec<String>, Error> {
         const EXTENSION_RANGE: i32 = 5;
         if self.decoded.is_none() {
-            let plain = self.file.file_descriptor_proto().descriptor();
-            let extended = self.file.parent_pool().get_message_by_name(plain.full_name()).unwrap_or(plain);
-            self.decoded =
-                Some(DynamicMessage::decode(extended, &self.file.encode_to_vec()[..]).map_err(not_a_descriptor)?);
+            let plain = self.linked.file.file_descriptor_proto().descriptor();
+            let extended = self.linked.file.parent_pool().get_message_by_name(plain.full_name()).unwrap_or(plain);
+            self.decoded = Some(
+                DynamicMessage::decode(extended, &self.linked.file.encode_to_vec()[..]).map_err(not_a_descriptor)?,
+            );
         }
+        let path = [path, &[EXTENSION_RANGE, position as i32]].concat();
         let find = || {
             let mut message = self.decoded.as_ref()?;
-            for step in [path, &[EXTENSION_RANGE, position as i32]].concat().chunks(2) {
+            for step in path.chunks(2) {
                 let Cow::Borrowed(list) = message.get_field_by_number(step[0] as u32)? else { return None };
                 message = list.as_list()?.get(step[1] as usize)?.as_message()?;
             }
             message.get_field_by_name("options")?.as_message().cloned()
         };
-        find().map_or(Ok(Vec::new()), |options| self.list(&options))
+        find().map_or(Ok(Vec::new()), |options| self.list(&path, &options))
     }
 
-    /// Returns `name = value` for each option.
-    pub(super) fn list(&mut self, options: &DynamicMessage) -> Result<Vec<String>, Error> {
+    /// Returns `name = value` for each option of the element at `path`.
+    pub(super) fn list(&mut self, path: &[i32], options: &DynamicMessage) -> Result<Vec<String>, Error> {
         let mut list = self.fields(options, " = ", |name| format!("({name})"))?;
+        if self.kept == Kept::ByConfluent {
+            list.retain(|option| match option.strip_prefix('(') {
+                Some(custom) => custom.starts_with("confluent."),
+                None => !option.split_once(' ').is_some_and(|(name, _)| UNKNOWN_TO_CONFLUENT.contains(&name)),
+            });
+        }
         // Some clients find an option by its usual spelling, so the leading dot is added only where it may be needed.
         for option in &mut list {
             let first_part = option.strip_prefix('(').and_then(|name| name.split(['.', ')']).next());
@@ -64,6 +85,7 @@ impl Options {
                 option.insert(1, '.');
             }
         }
+        list.extend(self.linked.unresolved.get(path).filter(|_| self.kept == Kept::All).into_iter().flatten().cloned());
         Ok(list)
     }
 
@@ -73,7 +95,11 @@ impl Options {
         sign: &str,
         extension: fn(&str) -> String,
     ) -> Result<Vec<String>, Error> {
-        if let Some(unknown) = message.unknown_fields().next().filter(|_| self.checks == Checks::Strict) {
+        let is_supplied =
+            |number| self.linked.absent.contains(builtin::VALIDATE) && builtin::VALIDATE_NUMBERS.contains(&number);
+        if self.linked.flaws.are_sought()
+            && let Some(unknown) = message.unknown_fields().find(|field| !is_supplied(field.number()))
+        {
             let (number, owner) = (unknown.number(), message.descriptor());
             return Err(Error::invalid(format!("no import defines the option {number} of {}", owner.full_name())));
         }

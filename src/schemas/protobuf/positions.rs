@@ -7,19 +7,6 @@ use std::collections::BTreeSet;
 
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
-use crate::schemas::Identity;
-
-/// The looser identities of a file in which some message has both a map and a nested message.
-#[derive(Clone, Debug)]
-pub(crate) struct Likeness {
-    /// With every map as `map<,>`: as written, and in normal form.
-    pub any_spelling: [Identity; 2],
-    /// Also with the maps after the nested messages, in normal form.
-    pub any_position: Identity,
-    /// No map precedes a nested message, as in the texts that Redpanda stores.
-    pub has_maps_last: bool,
-}
-
 /// Returns the full names of the map entries that precede a nested message, or `None` if none has one as a sibling.
 pub(super) fn leading_entries(file: &FileDescriptor) -> Option<BTreeSet<String>> {
     let mut leading: Option<BTreeSet<String>> = None;

@@ -14,10 +14,10 @@ use prost_reflect::{
 
 use super::camel_case;
 use super::link::Linked;
-use super::options::{Options, quoted};
+use super::options::{Kept, Options, quoted};
 use super::positions::leading_entries;
+use crate::schemas::Error;
 use crate::schemas::limits::MAX_TEXT_BYTES;
-use crate::schemas::{Checks, Error};
 
 type Printed = Result<(), Error>;
 
@@ -32,28 +32,68 @@ pub(super) enum Maps {
     Last,
 }
 
-/// Returns the text of a file. The normal form sorts its imports and fields.
-pub(super) fn file(linked: &Linked, normal: bool, maps: Maps, checks: Checks) -> Result<String, Error> {
-    let Linked { file, header, implied } = linked;
+/// What is reordered. Messages never are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Order {
+    Written,
+    /// As Confluent prints a file: oneofs and public imports last, and extensions by their message.
+    Grouped,
+    /// Imports by name, and fields by number.
+    Normal,
+    /// Both of these, and also reservations, extensions, and the values of an enum after its default.
+    Sorted,
+    /// Also the default and the aliases of an enum.
+    Any,
+}
+
+impl Order {
+    fn is_grouped(self) -> bool {
+        self == Self::Grouped || self >= Self::Sorted
+    }
+
+    /// Returns the items, from [`Self::Sorted`] on by their keys.
+    fn sorted<T, K: Ord>(self, items: impl IntoIterator<Item = T>, key: fn(&T) -> K) -> Vec<T> {
+        let mut items = Vec::from_iter(items);
+        if self >= Self::Sorted {
+            items.sort_by_key(key);
+        }
+        items
+    }
+
+    fn extensions(self, all: impl Iterator<Item = ExtensionDescriptor>) -> VecDeque<Member> {
+        let mut all: Vec<_> = all.collect();
+        if self.is_grouped() && !all.iter().any(ExtensionDescriptor::is_group) {
+            all = self.sorted(all, ExtensionDescriptor::number);
+            all.sort_by_cached_key(|field| field.containing_message().full_name().to_owned());
+        }
+        all.into_iter().map(Member::Extension).collect()
+    }
+}
+
+/// Returns the text of a file.
+pub(super) fn file(linked: &Linked, order: Order, maps: Maps, kept: Kept) -> Result<String, Error> {
+    let Linked { file, header, implied, .. } = linked;
     let spelled_out = &leading_entries(file).filter(|_| maps == Maps::AsGiven).unwrap_or_default() - implied;
-    let (proto3, options) = (file.syntax() == Syntax::Proto3, Options::new(file, checks));
-    let mut printer = Printer { text: String::new(), depth: 0, proto3, normal, maps, spelled_out, options };
+    let (proto3, options) = (file.syntax() == Syntax::Proto3, Options::new(linked, kept));
+    let mut printer = Printer { text: String::new(), depth: 0, proto3, order, maps, spelled_out, options };
     printer.line(if proto3 { "syntax = \"proto3\";" } else { "syntax = \"proto2\";" })?;
     if !file.package_name().is_empty() {
         printer.line(&format!("package {};", file.package_name()))?;
     }
     let mut imports: Vec<_> = header.dependency.iter().zip(0..).collect();
-    if normal {
+    if order >= Order::Normal {
         imports.sort();
+    }
+    if order.is_grouped() {
+        imports.sort_by_cached_key(|(_, position)| header.public_dependency.contains(position));
     }
     for (name, position) in imports {
         let marks = [("public ", &header.public_dependency), ("weak ", &header.weak_dependency)];
         let mark = marks.iter().find(|(_, marked)| marked.contains(&position)).map_or("", |(mark, _)| mark);
         printer.line(&format!("import {mark}{};", quoted(name.as_bytes())))?;
     }
-    printer.option_lines(&file.options())?;
-    printer
-        .members(file.messages().collect(), [VecDeque::new(), file.extensions().map(Member::Extension).collect()])?;
+    printer.option_lines(&[], &file.options())?;
+    printer.members(file.messages().collect(), [VecDeque::new(), order.extensions(file.extensions())])?;
     file.enums().try_for_each(|one| printer.enumeration(&one))?;
     file.services().try_for_each(|service| printer.service(&service))?;
     Ok(printer.text)
@@ -108,18 +148,18 @@ fn bracketed(options: &[String]) -> String {
     if options.is_empty() { String::new() } else { format!(" [{}]", options.join(", ")) }
 }
 
-struct Printer {
+struct Printer<'a> {
     text: String,
     depth: usize,
     proto3: bool,
-    normal: bool,
+    order: Order,
     maps: Maps,
     /// The map entries that are printed as messages.
     spelled_out: BTreeSet<String>,
-    options: Options,
+    options: Options<'a>,
 }
 
-impl Printer {
+impl Printer<'_> {
     fn line(&mut self, line: &str) -> Printed {
         self.text.extend(std::iter::repeat_n("  ", self.depth).chain([line, "\n"]));
         if self.text.len() > MAX_TEXT_BYTES {
@@ -139,12 +179,13 @@ impl Printer {
         self.line("}")
     }
 
-    fn option_lines(&mut self, options: &DynamicMessage) -> Printed {
-        self.options.list(options)?.iter().try_for_each(|option| self.line(&format!("option {option};")))
+    fn option_lines(&mut self, path: &[i32], options: &DynamicMessage) -> Printed {
+        self.options.list(path, options)?.iter().try_for_each(|option| self.line(&format!("option {option};")))
     }
 
     fn reserved(&mut self, ranges: impl Iterator<Item = String>, names: &[String]) -> Printed {
         let lists: [Vec<_>; 2] = [ranges.collect(), names.iter().map(|name| quoted(name.as_bytes())).collect()];
+        let lists = lists.map(|list| self.order.sorted(list, String::clone));
         lists
             .iter()
             .filter(|list| !list.is_empty())
@@ -193,12 +234,12 @@ impl Printer {
 
     fn message(&mut self, message: &MessageDescriptor) -> Printed {
         let proto = message.descriptor_proto();
-        self.option_lines(&message.options())?;
+        self.option_lines(message.path(), &message.options())?;
         self.reserved(
             proto.reserved_range.iter().map(|one| field_range(one.start(), one.end())),
             &proto.reserved_name,
         )?;
-        for (position, one) in proto.extension_range.iter().enumerate() {
+        for (position, one) in self.order.sorted(proto.extension_range.iter().enumerate(), |(_, one)| one.start()) {
             let options =
                 if one.options.is_some() { self.options.of_range(message.path(), position)? } else { Vec::new() };
             self.line(&format!("extensions {}{};", field_range(one.start(), one.end()), bracketed(&options)))?;
@@ -206,7 +247,8 @@ impl Printer {
         let mut fields: Vec<_> =
             proto.field.iter().filter_map(|field| message.get_field_by_name(field.name())).collect();
         // Sorting would move the messages of groups.
-        if self.normal && !fields.iter().any(FieldDescriptor::is_group) {
+        let order = if fields.iter().any(FieldDescriptor::is_group) { Order::Written } else { self.order };
+        if order >= Order::Normal {
             fields.sort_by_key(FieldDescriptor::number);
         }
         let (mut members, mut oneofs) = (VecDeque::new(), BTreeMap::new());
@@ -222,11 +264,14 @@ impl Printer {
                 _ => members.push_back(Member::Oneof(oneof, vec![field])),
             }
         }
+        if order.is_grouped() {
+            members.make_contiguous().sort_by_key(|member| matches!(member, Member::Oneof(..)));
+        }
         let mut children: Vec<_> = message.child_messages().collect();
         if self.maps == Maps::Last {
             children.sort_by_key(MessageDescriptor::is_map_entry);
         }
-        self.members(children, [members, message.child_extensions().map(Member::Extension).collect()])?;
+        self.members(children, [members, self.order.extensions(message.child_extensions())])?;
         message.child_enums().try_for_each(|one| self.enumeration(&one))
     }
 
@@ -234,13 +279,20 @@ impl Printer {
         match member {
             Member::Field(field) => self.field(field),
             Member::Oneof(oneof, fields) => self.block(&format!("oneof {}", oneof.name()), |this| {
-                this.option_lines(&oneof.options())?;
+                this.option_lines(oneof.path(), &oneof.options())?;
                 fields.iter().try_for_each(|field| this.field(field))
             }),
             Member::Extension(field) => {
                 self.block(&format!("extend .{}", field.containing_message().full_name()), |this| {
                     let default = Value::default_value_for_extension(field);
-                    this.declaration(field.field_descriptor_proto(), &field.kind(), false, &default, &field.options())
+                    this.declaration(
+                        field.field_descriptor_proto(),
+                        &field.kind(),
+                        false,
+                        &default,
+                        field.path(),
+                        &field.options(),
+                    )
                 })
             }
         }
@@ -248,7 +300,14 @@ impl Printer {
 
     fn field(&mut self, field: &FieldDescriptor) -> Printed {
         let (default, is_map) = (Value::default_value_for_field(field), is_map(field, &self.spelled_out));
-        self.declaration(field.field_descriptor_proto(), &field.kind(), is_map, &default, &field.options())
+        self.declaration(
+            field.field_descriptor_proto(),
+            &field.kind(),
+            is_map,
+            &default,
+            field.path(),
+            &field.options(),
+        )
     }
 
     fn declaration(
@@ -257,6 +316,7 @@ impl Printer {
         kind: &Kind,
         is_map: bool,
         default: &Value,
+        path: &[i32],
         options: &DynamicMessage,
     ) -> Printed {
         let (name, mut list) = (field.name(), Vec::new());
@@ -269,7 +329,7 @@ impl Printer {
         if field.json_name() != camel_case(name) && field.extendee.is_none() {
             list.push(format!("json_name = {}", quoted(field.json_name().as_bytes())));
         }
-        list.extend(self.options.list(options)?);
+        list.extend(self.options.list(path, options)?);
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
@@ -292,12 +352,19 @@ impl Printer {
     fn enumeration(&mut self, values: &EnumDescriptor) -> Printed {
         let proto = values.enum_descriptor_proto();
         self.block(&format!("enum {}", values.name()), |this| {
-            this.option_lines(&values.options())?;
+            this.option_lines(values.path(), &values.options())?;
             this.reserved(proto.reserved_range.iter().map(|one| range(one.start(), one.end())), &proto.reserved_name)?;
-            proto.value.iter().filter_map(|value| values.get_value_by_name(value.name())).try_for_each(|value| {
-                let options = bracketed(&this.options.list(&value.options())?);
-                this.line(&format!("{} = {}{options};", value.name(), value.number()))
-            })
+            let (default, others) = proto.value.split_at(usize::from(this.order < Order::Any));
+            let mut others = this.order.sorted(others, |value| value.number());
+            if this.order == Order::Any {
+                others.sort_by_key(|value| (value.number(), value.name()));
+            }
+            default.iter().chain(others).filter_map(|value| values.get_value_by_name(value.name())).try_for_each(
+                |value| {
+                    let options = bracketed(&this.options.list(value.path(), &value.options())?);
+                    this.line(&format!("{} = {}{options};", value.name(), value.number()))
+                },
+            )
         })
     }
 
@@ -306,17 +373,17 @@ impl Printer {
             format!("({}.{})", if streams { "stream " } else { "" }, message.full_name())
         };
         self.block(&format!("service {}", service.name()), |this| {
-            this.option_lines(&service.options())?;
+            this.option_lines(service.path(), &service.options())?;
             service.methods().try_for_each(|method| {
                 let (input, output) = (
                     side(method.is_client_streaming(), method.input()),
                     side(method.is_server_streaming(), method.output()),
                 );
                 let head = format!("rpc {}{input} returns {output}", method.name());
-                if this.options.list(&method.options())?.is_empty() {
+                if this.options.list(method.path(), &method.options())?.is_empty() {
                     return this.line(&format!("{head};"));
                 }
-                this.block(&head, |this| this.option_lines(&method.options()))
+                this.block(&head, |this| this.option_lines(method.path(), &method.options()))
             })
         })
     }

@@ -44,7 +44,7 @@ fn fuzz(format: Format, good: &str, texts: impl Strategy<Value = String>) {
         config.rng_seed = RngSeed::Fixed(1);
     }
     let result = TestRunner::new(config).run(
-        &(texts, prop::sample::select(&[Checks::Strict, Checks::Lenient][..])),
+        &(texts, prop::sample::select(&[Checks::Strict, Checks::Lenient, Checks::Listing][..])),
         |(text, checks)| {
             let (schema, held) = held_by(|| Schema::parse(format, &text, &[], checks));
             prop_assert!(held < 4 << 20, "{held}");

@@ -28,7 +28,8 @@ fn key_order_counts_unless_normalized_and_numbers_keep_their_spelling() {
 #[test]
 fn a_keyword_that_breaks_its_draft_is_invalid_with_its_path() {
     assert_invalid(Json, &object("'properties':{'a':{'type':'int'}}"), "/properties/a/type must be");
-    assert_invalid(Json, &object("'exclusiveMinimum':true"), "must be a number");
+    assert_invalid(Json, &object("V2020,'exclusiveMinimum':true"), "must be a number");
+    assert_invalid(Json, &object("'exclusiveMinimum':'0'"), "must be a number");
     assert_invalid(Json, &object("V2020,'items':[INT]"), "/items must be a schema");
     assert_invalid(Json, &object("'pattern':'(a'"), "regular expression");
     assert_invalid(Json, &object("'multipleOf':0"), "above 0");
@@ -92,6 +93,27 @@ fn changes_of_combined_and_recursive_schemas_get_their_rule_and_path() {
         'type':'string' => '$ref':'#/$defs/a~1%20b','$defs':{'a/ b':INT} => TYPE_NARROWED /type
         'type':'string' => V2020,'$ref':'#a','$defs':{'x':{'$anchor':'a','type':'null'}} => TYPE_NARROWED /type
         ANY => '$ref':'http://json-schema.org/draft-07/schema#' => KEYWORD_CHANGED /$ref";
+    assert_changes(Json, object, table);
+}
+
+#[test]
+fn without_a_stated_draft_each_keyword_has_the_meaning_of_its_own() {
+    let table = "
+        'prefixItems':[STR] => 'prefixItems':[INT] => TYPE_NARROWED /prefixItems/0/type
+        'prefixItems':[INT],'items':false => 'items':[NUM,STR] => ok
+        'minimum':0 => 'minimum':0,'exclusiveMinimum':true => BOUND_NARROWED /minimum
+        'maximum':1,'exclusiveMaximum':true => 'exclusiveMaximum':1 => ok
+        'const':1 => 'const':2,'minimum':0,'exclusiveMinimum':false => ENUM_NARROWED /const
+        ANY => 'dependentRequired':{'a':['b']} => DEPENDENCY_ADDED /dependentRequired/a
+        ANY => 'unevaluatedProperties':false => ADDITIONAL_PROPERTIES_REMOVED /additionalProperties
+        'contains':INT => 'contains':INT,'minContains':2 => KEYWORD_CHANGED /contains
+        'type':'string' => '$ref':'#/$defs/s','maxLength':1,'$defs':{'s':STR} => BOUND_NARROWED /maxLength
+        'type':'string' => '$ref':'#/definitions/s','maxLength':1,'definitions':{'s':STR} => ok
+        'type':'string' => '$ref':'#a','$defs':{'x':{'$anchor':'a','type':'null'}} => TYPE_NARROWED /type
+        'type':'string' => '$ref':'#a','definitions':{'x':{'id':'#a','type':'null'}} => TYPE_NARROWED /type
+        'prefixItems':[STR] => 'prefixItems':[INT],'deprecated':'soon' => TYPE_NARROWED /prefixItems/0/type
+        'examples':{} => '$defs':{'unused':{'$ref':'gone.json'}} => ok
+        ANY => '$schema':'http://json-schema.org/draft-07/schema#','prefixItems':[INT] => ok";
     assert_changes(Json, object, table);
 }
 

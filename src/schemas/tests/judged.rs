@@ -21,7 +21,12 @@ fn verdict(pair: &Pair) -> Value {
         verdict["text"] = json!(new.with_short_maps().unwrap_or(new.text(false)));
         verdict["serialized"] = json!(new.serialized());
         let again = Schema::parse(format, new.text(true), &[], Checks::Strict);
-        assert_eq!(again.map(|again| again.identity(false)), Ok(new.identity(true)), "{}", pair.new);
+        assert_eq!(
+            again.map(|again| [again.spelling(false), again.identity(true)]),
+            Ok([new.spelling(true), new.identity(true)]),
+            "{}",
+            pair.new
+        );
     }
     if let (Ok(old), Ok(new)) = (&old, &new) {
         let found = new.incompatibilities(old, &mut Budget::default());

@@ -191,6 +191,27 @@ fn schemas_that_would_multiply_in_memory_are_invalid() {
 }
 
 #[test]
+fn unresolved_options_and_flaws_take_little_memory() {
+    on_parser_stack(|| {
+        let long = "n".repeat(500);
+        for (text, checks, reason) in [
+            (format!("option (o) = {{ {long}: [{}1] }};", "1,".repeat(100_000)), Checks::Lenient, None),
+            (format!("option (o) = {{ {} }};", "a { ] ".repeat(50_000) + &"}".repeat(50_000)), Checks::Lenient, None),
+            (numbered(0..20_000, "option (o@) = 1;", ""), Checks::Listing, Some("not defined")),
+            (numbered(0..2000, "import public '@';", ""), Checks::Lenient, Some("250000 elements")),
+        ] {
+            let (error, held) = held_by(|| Schema::parse(Protobuf, &text, &[], checks).err().map(|it| it.to_string()));
+            assert!(held < 64 << 20, "{held} bytes for {text:.50}");
+            assert_eq!(
+                error.as_ref().map(|it| reason.is_some_and(|reason| it.contains(reason))),
+                reason.map(|_| true),
+                "{error:?}"
+            );
+        }
+    });
+}
+
+#[test]
 fn a_url_or_a_path_in_a_schema_is_never_opened() {
     let (folder, listener) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     listener.set_nonblocking(true).unwrap();

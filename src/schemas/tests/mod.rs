@@ -1,6 +1,7 @@
 //! Tests of the three formats through the module's interface.
 
 mod avro;
+mod foreign;
 mod hostile;
 mod json_schema;
 mod judged;
@@ -56,9 +57,12 @@ fn check_forms(schema: &Schema, references: &[Referenced<'_>]) -> Result<(), Str
         let again = Schema::parse(schema.format(), text, references, Checks::Lenient)
             .map_err(|error| format!("{error} in {text}"))?;
         let is_same = if Some(text) == serialized.as_deref() {
-            in_any_spelling(&again) == in_any_spelling(schema)
+            // It lacks what could not be resolved.
+            let flawed = || Schema::parse(schema.format(), schema.text(false), references, Checks::Strict).is_err();
+            in_any_spelling(&again) == in_any_spelling(schema) || flawed()
         } else {
-            (again.identity(false), again.identity(true)) == (schema.identity(normalize), schema.identity(true))
+            let normalize = normalize && text != schema.text(false);
+            (again.spelling(false), again.identity(true)) == (schema.spelling(normalize), schema.identity(true))
         };
         if !is_same {
             return Err(format!("another identity for {text}"));

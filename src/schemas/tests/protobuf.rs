@@ -169,6 +169,28 @@ fn a_recursive_message_that_two_references_share_is_compared() {
 }
 
 #[test]
+fn a_moved_message_is_paired_by_its_short_name_and_then_by_its_fields() {
+    let with = |(package, name, kind)| {
+        let import = format!("package {package}; message {name} {{ optional {kind} n = 1; optional {name} m = 2; }}");
+        let text = format!("import 'i'; message M {{ map<bool, {package}.{name}> a = 1; }}");
+        parse(Protobuf, &text, &[("i", &import)]).unwrap()
+    };
+    for (new, expected) in [
+        (("b", "Money", "int64"), ""),
+        (("b", "Money", "string"), "FIELD_SCALAR_KIND_CHANGED /M/a/value/n"),
+        (("a", "Cash", "int32"), "FIELD_NAMED_TYPE_CHANGED /M/a/value"),
+    ] {
+        assert_eq!(findings(&with(new), &with(("a", "Money", "int32"))), expected);
+    }
+    let table = "
+        M.N a = 1; message N {} => .N a = 1; message N {} => ok
+        M a = 1; message M { bool b = 1; } => .M a = 1; message M {} => FIELD_KIND_CHANGED /M/a/a";
+    assert_changes(Protobuf, message, table);
+    let split = parse(Protobuf, "import 'i'; message M { optional N a = 1; }", &[("i", "message N {}")]).unwrap();
+    assert_eq!(findings(&split, &valid(Protobuf, &message("N a = 1;"))), "");
+}
+
+#[test]
 fn only_public_imports_are_passed_on_and_a_cycle_is_invalid() {
     let text = "import 'a'; message M { optional S s = 1; }";
     let through = |b| parse(Protobuf, text, &[("s", "message S {}"), ("b", b), ("a", "import public 'b';")]);

@@ -14,13 +14,13 @@ fn file(first: &str, second: &str) -> String {
 
 impl Registry {
     /// Returns the id or the error code.
-    fn id(&self, path: &str, text: &str) -> u64 {
+    pub(super) fn id(&self, path: &str, text: &str) -> u64 {
         let body = json!({ "schemaType": "PROTOBUF", "schema": text }).to_string();
         let reply = self.send(&format!("POST /subjects/{path}"), &body);
         if reply.status == 200 { reply.ok()["id"].as_u64().unwrap() } else { reply.code() }
     }
 
-    fn text(&self, id: u64, format: &str) -> String {
+    pub(super) fn text(&self, id: u64, format: &str) -> String {
         self.send(&format!("GET /schemas/ids/{id}?format={format}"), "").ok()["schema"].as_str().unwrap().to_owned()
     }
 }
@@ -38,7 +38,8 @@ fn schemas_whose_nested_messages_have_other_indexes_get_other_ids() {
     let names: Vec<_> = text.split("message ").skip(1).filter_map(|rest| rest.split(' ').next()).collect();
     assert_eq!(names, ["M", "TagsEntry", "Paid", "Refunded"]);
     // Java's serializer counts no entries if it asks for normalization itself.
-    assert_eq!([&descriptor, &java].map(|text| node.id("t/versions?normalize=true", text)), [3, 2]);
+    assert_eq!([&descriptor, &java].map(|text| node.id("t/versions?normalize=true", text)), [3, 1]);
+    assert_eq!(["s", "t"].map(|subject| node.id(&format!("{subject}?normalize=true"), &java)), [2, 1]);
     node.send("PUT /config", r#"{"normalize":true}"#).ok();
     assert_eq!(node.id("t", &java), 3);
 }
@@ -60,6 +61,16 @@ fn the_clients_of_a_file_that_redpanda_has_reordered_keep_its_id() {
     }
     let swapped = "message Refunded { int64 cents = 1; } message Paid { int64 cents = 1; }";
     assert_eq!(node.id("copied", &file(MAP, swapped)), SCHEMA_NOT_FOUND);
+}
+
+#[test]
+fn a_text_that_confluent_has_reordered_keeps_its_id_and_its_indexes() {
+    let Some(node) = Registry::start(&[]) else { return };
+    katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
+    node.produce_version(("s", 1), 7, json!({ "schemaType": "PROTOBUF", "schema": file(MAP, NESTED) }));
+    assert_eq!(["s", "s/versions", "t/versions"].map(|path| node.id(path, &file(NESTED, MAP))), [7, 7, 8]);
+    assert_eq!(node.text(7, "serialized"), node.text(8, "serialized"));
+    assert_eq!(["s", "s/versions"].map(|path| node.id(path, &file(ENTRY, NESTED))), [SCHEMA_NOT_FOUND, 9]);
 }
 
 #[test]

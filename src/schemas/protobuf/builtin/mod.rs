@@ -28,6 +28,25 @@ const FILES: &[(&str, &str)] = files![
     "google/type/timeofday.proto",
 ];
 
+/// Confluent's options, which its clients use without this import.
+pub(super) const META: &str = "confluent/meta.proto";
+pub(super) const META_NUMBER: i32 = 1088;
+
+/// Redpanda supplies this file of protovalidate. Here its options stay unresolved, so that any version of them passes.
+pub(super) const VALIDATE: &str = "buf/validate/validate.proto";
+pub(super) const VALIDATE_OPTIONS: [&str; 4] =
+    ["buf.validate.field", "buf.validate.message", "buf.validate.oneof", "buf.validate.predefined"];
+pub(super) const VALIDATE_NUMBERS: [u32; 2] = [1159, 1160];
+
+/// Returns a text for [`VALIDATE`] with only the names of the messages that other files use or extend.
+pub(super) fn validate_names() -> String {
+    let ruled = "Any Bool Bytes Double Duration Enum Field FieldMask Fixed32 Fixed64 Float Int32 Int64 Map Message \
+                 Oneof Repeated SFixed32 SFixed64 SInt32 SInt64 String Timestamp UInt32 UInt64";
+    let rules = ruled.split(' ').map(|kind| format!("message {kind}Rules {{ extensions 1000 to max; }}"));
+    let others = ["FieldPath", "Rule", "Violation", "Violations"].map(|name| format!("message {name} {{}}"));
+    rules.chain(others).chain(["package buf.validate;".into()]).collect()
+}
+
 pub(super) fn text(name: &str) -> Option<&'static str> {
     FILES.iter().find(|(known, _)| *known == name).map(|(_, text)| *text)
 }
