@@ -41,6 +41,10 @@ pub fn look(address: &str, path: &str) -> io::Result<(u16, Value)> {
 }
 
 fn json((status, body): (u16, String)) -> io::Result<(u16, Value)> {
+    const NO_CONTENT: u16 = 204;
+    if status == NO_CONTENT {
+        return Ok((status, Value::Null));
+    }
     let value = serde_json::from_str(&body).map_err(|_| bad(&format!("({status}) is not JSON: {body}")))?;
     Ok((status, value))
 }

@@ -8,10 +8,12 @@ use serde_json::Value;
 
 use super::request::Shape;
 use super::values::{Content, Name, Version};
+use crate::schemas::Format;
 
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum Answer {
+    Nothing,
     Json(Value),
     Names(Vec<Name>),
     Numbers(Vec<i32>),
@@ -26,11 +28,13 @@ pub(crate) struct Shown {
     shape: Shape,
     /// It replaces the text of a Protobuf schema under `format=serialized`.
     pub(super) descriptor: Option<String>,
+    /// It leaves out what Java's client can work out itself.
+    is_short: bool,
 }
 
 impl Shown {
     pub(super) fn new(version: &Arc<Version>, shape: Shape) -> Self {
-        Self { version: version.clone(), shape, descriptor: None }
+        Self { version: version.clone(), shape, descriptor: None, is_short: false }
     }
 
     fn text(&self) -> &str {
@@ -47,8 +51,10 @@ impl Serialize for Shown {
         }
         #[derive(Serialize)]
         struct Schema<'a> {
+            #[serde(skip_serializing_if = "Option::is_none")]
+            guid: Option<&'a str>,
             #[serde(flatten)]
-            content: &'a Content,
+            content: Option<&'a Content>,
             schema: &'a str,
         }
         #[derive(Serialize)]
@@ -62,11 +68,20 @@ impl Serialize for Shown {
             deleted: bool,
         }
         let Version { subject, number, id, is_deleted, content, .. } = &*self.version;
-        let (place, schema) = (Place { subject, version: *number }, Schema { content, schema: self.text() });
-        match self.shape {
-            Shape::Place => place.serialize(to),
-            Shape::Text | Shape::Schema => schema.serialize(to),
-            Shape::Version => Whole { place, id: *id, schema, deleted: *is_deleted }.serialize(to),
+        let (place, mut buffer) = (Place { subject, version: *number }, uuid::Uuid::encode_buffer());
+        if self.shape == Shape::Place {
+            return place.serialize(to);
+        }
+        let guid: &str = content.guid().hyphenated().encode_lower(&mut buffer);
+        // A serializer takes its GUID from a version, and can compute only the usual one.
+        let has_guid = !self.is_short || self.shape == Shape::Version && content.given_guid.is_some();
+        let has_fields = !self.is_short || content.format != Format::Avro || !content.references.is_empty();
+        let schema =
+            Schema { guid: has_guid.then_some(guid), content: has_fields.then_some(&**content), schema: self.text() };
+        if self.shape == Shape::Version {
+            Whole { place, id: *id, schema, deleted: *is_deleted }.serialize(to)
+        } else {
+            schema.serialize(to)
         }
     }
 }
@@ -81,9 +96,23 @@ impl Answer {
         let all: &mut [Shown] = match self {
             Self::One(shown) => std::slice::from_mut(shown),
             Self::Many(all) => all,
-            Self::Json(_) | Self::Names(_) | Self::Numbers(_) => &mut [],
+            Self::Nothing | Self::Json(_) | Self::Names(_) | Self::Numbers(_) => &mut [],
         };
         all.iter_mut().filter(|shown| shown.shape != Shape::Place)
+    }
+
+    /// Drops the fields on which old Java clients fail. They cannot use a schema with metadata or rules anyway.
+    pub fn shorten(&mut self, is_registration: bool) {
+        for shown in self.schemas() {
+            shown.is_short = shown.version.content.metadata.is_none() && shown.version.content.rule_set.is_none();
+        }
+        if let Self::One(shown) = &*self
+            && is_registration
+            && shown.is_short
+        {
+            let id = shown.version.id;
+            *self = Self::Json(serde_json::json!({ "id": id }));
+        }
     }
 
     pub fn write(&self, mut to: impl io::Write) -> io::Result<()> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::parser::{Parser, reads_alike};
+use super::values::SchemaId;
 use super::view::{Remark, View};
 use crate::schemas::Checks;
 
@@ -43,8 +44,8 @@ impl Audit {
         let why = match remark.filter(|_| !is_tombstone && keytype != "NOOP") {
             None => return,
             Some(Remark::Skipped(why)) => why.to_owned(),
-            Some(Remark::TookId(id)) if self.has_only_spellings(id) => return,
-            Some(Remark::TookId(id)) => format!("another schema has the id {id} too"),
+            Some(Remark::TookId(id)) if self.has_only_spellings(&id) => return,
+            Some(Remark::TookId((_, id))) => format!("another schema has the id {id} too"),
         };
         let about = shown(&subject.unwrap_or_else(|| String::from_utf8_lossy(key).into_owned()));
         if self.skipped.len() < SKIPPED_MAX {
@@ -56,8 +57,8 @@ impl Audit {
     }
 
     /// Returns whether several versions have an id, and all read records alike.
-    fn has_only_spellings(&self, id: i32) -> bool {
-        let (holder, mut rivals) = (self.view.with_id(id).next(), self.view.rivals(id).peekable());
+    fn has_only_spellings(&self, id: &SchemaId) -> bool {
+        let (holder, mut rivals) = (self.view.with_id(id.clone()).next(), self.view.rivals(id.clone()).peekable());
         let holder = holder.filter(|_| rivals.peek().is_some());
         holder.is_some_and(|holder| rivals.all(|rival| reads_alike(&self.view, &holder.content, &rival.content)))
     }
@@ -65,7 +66,7 @@ impl Audit {
     /// Returns the number of versions, and a line for each record that is skipped or cannot be parsed.
     pub fn finish(self) -> (usize, Vec<String>) {
         let mut lines: Vec<(i64, String)> = self.skipped.into_values().collect();
-        for version in self.view.schemas() {
+        for version in self.view.contexts().flat_map(|context| self.view.schemas(context)) {
             if let Err(error) = Parser::default().parse(&self.view, &version.content, Checks::Lenient) {
                 let (number, subject, why) = (version.number, &version.subject, shown(&error.message));
                 let line = format!("the schema registry cannot parse version {number} of {subject:?}: {why}");

@@ -5,17 +5,28 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::answer::Answer;
-use super::context::Context;
+use super::decider::Decider;
 use super::error::Error;
 use super::parser::Parser;
 use super::request::{Selector, Submitted};
-use super::values::{Level, Name, Version};
+use super::values::{Content, Level, Name, Version};
 use crate::schemas::{Budget, Checks, Schema};
 use crate::types::acl::Operation::Describe;
 
-impl Context<'_> {
+impl Decider<'_> {
     pub(super) fn level(&self, subject: &Name) -> Level {
         self.view.config(&Some(subject.clone())).level.unwrap_or_default()
+    }
+
+    /// Parses the next version of a subject. It may keep the flaws of the latest.
+    pub(super) fn parse_next(&self, subject: &Name, new: &Content, parser: &mut Parser) -> Result<Arc<Schema>, Error> {
+        parser.parse(self.view, new, self.checks(subject)).or_else(|error| {
+            let latest = self.view.live(subject).next_back();
+            let old = latest.and_then(|it| parser.parse(self.view, &it.content, Checks::Listing).ok());
+            let old = old.filter(|old| old.has_flaws()).ok_or(error)?;
+            let new = parser.parse(self.view, new, Checks::Listing)?;
+            new.new_flaw(&old).map_or(Ok(new), |flaw| Err(flaw.into()))
+        })
     }
 
     /// Answers `POST /compatibility`.
@@ -32,7 +43,7 @@ impl Context<'_> {
             Some(number) => Some(self.select(subject, number, false)?),
             None => None,
         };
-        let new = parser.parse(self.view, &self.resolved(&submitted.content)?, Checks::Strict)?;
+        let new = self.parse_next(subject, &self.resolved(subject, &submitted.content)?, parser)?;
         let messages = self.incompatibilities(subject, only, &new, parser)?;
         let mut answer = json!({ "is_compatible": messages.is_empty() });
         if self.options.verbose {

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use serde_json::json;
 
 use super::answer::Answer;
-use super::context::{Context, Plan};
+use super::decider::{Decider, Plan};
 use super::error::{Code, Error};
+use super::names::{context_of, is_in, listed};
 use super::parser::reads_alike;
 use super::records::{Key, Record};
 use super::request::Selector;
-use super::values::{Name, Version};
+use super::values::{Mode, Name, SchemaId, Version};
 use crate::types::acl::Operation::Delete;
 
 /// A hard delete ends its batch after this many bytes of tombstones. They are also fewer than one write may have.
 const TOMBSTONE_BYTES_MAX: usize = 256 << 10;
 
-impl Context<'_> {
+impl Decider<'_> {
     fn may_delete(&self, subject: &Name) -> Result<(), Error> {
         self.need(Delete, Some(subject))?;
         if self.options.permanent {
@@ -32,7 +33,9 @@ impl Context<'_> {
         let user = self.referrers(subject, number).filter(stays).find(|it| self.options.permanent || !it.is_deleted);
         user.map_or(Ok(()), |user| {
             let state = if user.is_deleted { "soft-deleted " } else { "" };
-            Err(Code::Referenced.with(format!("The {state}schema with id {} references '{subject}'.", user.id)))
+            let (context, id) = user.schema_id();
+            let place = if is_in(subject, &context) { String::new() } else { format!(" in '{}'", listed(&context)) };
+            Err(Code::Referenced.with(format!("The {state}schema with id {id}{place} references '{subject}'.")))
         })
     }
 
@@ -49,7 +52,13 @@ impl Context<'_> {
         }
         // It replaces any earlier record with this key, so it must cover that one's versions too.
         let record = Key::DeleteSubject(subject.clone()).with(&json!({ "subject": subject, "version": last }));
-        Ok(Plan::new(Answer::Numbers(live), vec![record]))
+        let mut records = vec![record];
+        records.extend(self.view.unset(&Key::Config(Some(subject.clone()))));
+        // In a read-only context, the hard delete needs the subject's own mode.
+        if self.view.mode(&context_of(subject)) != Mode::ReadOnly {
+            records.extend(self.view.unset(&Key::Mode(Some(subject.clone()))));
+        }
+        Ok(Plan::new(Answer::Numbers(live), records))
     }
 
     pub(super) fn delete_version(&self, subject: &Name, which: Selector) -> Result<Plan, Error> {
@@ -64,16 +73,22 @@ impl Context<'_> {
         }
         let mut records = vec![Version { is_deleted: true, ..Version::clone(version) }.record()];
         // Compaction removes the version's earlier record, and no rival may then come first.
-        records.extend(self.view.rivals(version.id).filter(|it| it.key() != version.key()).map(|it| it.record()));
+        let rivals = self.view.rivals(version.schema_id()).filter(|it| it.key() != version.key());
+        records.extend(rivals.map(|it| it.record()));
+        // As in Redpanda, the mode stays, so that an import can go on after a deleted version.
+        if self.view.live(subject).nth(1).is_none() {
+            records.extend(self.view.unset(&Key::Config(Some(subject.clone()))));
+        }
         Ok(Plan::new(answer, records))
     }
 
     /// Returns the records that keep the ids of erased versions from passing to other schemas that have claimed them.
     fn keep_ids(&self, erased: &[&Arc<Version>]) -> Result<Vec<Record>, Error> {
         let (view, mut records) = (self.view, Vec::new());
-        let (ids, keys): (BTreeSet<i32>, BTreeSet<Key>) = erased.iter().map(|it| (it.id, it.key())).unzip();
-        for holder in ids.iter().filter_map(|id| view.with_id(*id).next()) {
-            let staying = view.with_id(holder.id).filter(|it| !keys.contains(&it.key()));
+        let (ids, keys): (BTreeSet<SchemaId>, BTreeSet<Key>) =
+            erased.iter().map(|it| (it.schema_id(), it.key())).unzip();
+        for holder in ids.iter().filter_map(|id| view.with_id(id.clone()).next()) {
+            let staying = view.with_id(holder.schema_id()).filter(|it| !keys.contains(&it.key()));
             let (heirs, rivals): (Vec<_>, Vec<_>) =
                 staying.partition(|it| reads_alike(view, &it.content, &holder.content));
             if let ([], [rival, ..]) = (&heirs[..], &rivals[..]) {
@@ -104,7 +119,8 @@ impl Context<'_> {
     /// Deletes versions for good, and with a subject's last ones its level and its mode.
     fn erase(&self, subject: &Name, versions: &[&Arc<Version>], answer: Answer) -> Result<Plan, Error> {
         // Compaction may remove the record with the highest id.
-        let mut records = vec![Key::Noop.with(&json!({ "nextId": i64::from(self.view.last_id) + 1 }))];
+        let next_id = i64::from(self.last_id(&context_of(subject))) + 1;
+        let mut records = vec![Key::Noop(context_of(subject)).with(&json!({ "nextId": next_id }))];
         records.extend(self.keep_ids(versions)?);
         let mut bytes = 0;
         // The newest go first, because they may reference older ones.

@@ -25,6 +25,7 @@ pub(crate) enum Code {
     Referenced = 42206,
     InvalidSubject = 42208,
     TooLarge = 42209,
+    ContextNotEmpty = 42211,
     StoreError = 50001,
     OutcomeUnknown = 50002,
     /// Its status is 503, so that clients retry.

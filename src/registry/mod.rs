@@ -1,18 +1,22 @@
 //! The rules of the schema registry (`docs/schema-registry.md`), without I/O.
 //!
-//! The registry's store is the topic [`TOPIC`], and a [`View`] is what its records add up to. A [`Context`] turns a
+//! The registry's store is the topic [`TOPIC`], and a [`View`] is what its records add up to. A [`Decider`] turns a
 //! request into a [`Plan`]: an answer, and the records that must be appended at the view's end before it is sent.
 //! `http` appends them under that condition, and decides again if another writer came first.
 
 mod answer;
 mod audit;
 mod compatibility;
-mod context;
+mod contexts;
+mod decider;
 mod deletes;
 mod error;
+mod guid;
+mod names;
 mod parser;
 mod reads;
 mod records;
+mod reference;
 mod register;
 mod request;
 mod seen;
@@ -24,18 +28,19 @@ mod view;
 
 pub(crate) use answer::Answer;
 pub(crate) use audit::Audit;
-pub(crate) use context::{Context, Plan, Rights};
+pub(crate) use decider::{Decider, Plan, Rights};
 pub(crate) use error::{Code, Error};
+pub(crate) use names::{Pattern, parse_context, parse_scope, parse_subject};
 pub(crate) use parser::Parser;
 pub(crate) use records::Record;
-pub(crate) use request::{Options, Read, Request, Selector, Shape, Submitted, subject_of};
-pub(crate) use values::Name;
+pub(crate) use request::{Options, Read, Request, Selector, Shape, Submitted};
+pub(crate) use values::{Name, Scope};
 pub(crate) use view::{Remark, View};
 
 pub(crate) use crate::schemas::STACK_BYTES;
 pub(crate) use crate::types::acl::REGISTRY_TOPIC as TOPIC;
 
-impl Context<'_> {
+impl Decider<'_> {
     /// Decides a request. It needs a stack of [`STACK_BYTES`].
     pub fn decide(&self, request: &Request, parser: &mut Parser) -> Result<Plan, Error> {
         parser.begin_request();
@@ -46,12 +51,13 @@ impl Context<'_> {
             Request::Compare(subject, with, schema) => self.compare(subject, *with, schema, parser)?.into(),
             Request::DeleteSubject(subject) => self.delete_subject(subject)?,
             Request::DeleteVersion(subject, version) => self.delete_version(subject, *version)?,
+            Request::DeleteContext(context) => self.delete_context(context)?,
             Request::SetConfig(scope, config) => self.set_config(scope, *config)?,
             Request::SetMode(scope, mode) => self.set_mode(scope, *mode)?,
         };
         if self.options.is_serialized {
             for shown in plan.answer.schemas() {
-                shown.descriptor = parser.descriptor(self.view, &shown.version.content)?;
+                shown.descriptor = parser.descriptor(self.view, &shown.version)?;
             }
         }
         Ok(plan)

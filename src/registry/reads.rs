@@ -4,26 +4,29 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::json;
+use uuid::Uuid;
 
 use super::answer::{Answer, Shown};
-use super::context::Context;
+use super::decider::Decider;
 use super::error::{Code, Error};
+use super::names::{is_in, listed, split};
 use super::request::{Read, Shape};
-use super::values::Version;
+use super::values::{Content, Scope, Version};
 use crate::schemas::Format;
 use crate::types::acl::Operation::Describe;
 use crate::types::trees::CollectTree;
 
-impl<'a> Context<'a> {
+impl<'a> Decider<'a> {
     /// Answers a read, with every schema as text.
     pub fn read(&self, read: &Read) -> Result<Answer, Error> {
         let (view, options) = (self.view, self.options);
         if let Read::Versions(subject) | Read::Version(subject, ..) | Read::ReferencedBy(subject, _) = read {
             self.need(Describe, Some(subject))?;
         }
-        let is_wanted = |subject: &str| subject.starts_with(&options.subject_prefix) && self.sees(subject);
+        let is_wanted = |subject: &str| options.subject_prefix.is_prefix_of(subject) && self.sees(subject);
         Ok(match read {
             Read::Formats => Answer::Json(json!(Format::ALL.map(Format::name))),
+            Read::Acls => Answer::Json(json!([])),
             Read::Schemas => {
                 let subjects = view.subjects().keys().filter(|subject| is_wanted(subject));
                 let all = subjects.flat_map(|subject| {
@@ -33,7 +36,14 @@ impl<'a> Context<'a> {
                 });
                 Answer::Many(self.page(all.map(|version| Shown::new(version, Shape::Version))))
             }
-            Read::Id(id, shape) => Answer::One(Shown::new(self.by_id(*id)?, *shape)),
+            Read::Contexts => Answer::Names(self.page(self.list_contexts())),
+            Read::Id(id, shape) => self.found(self.by_id(*id)?, *shape),
+            Read::Guid(guid) => self.found(self.by_guid(*guid)?[0], Shape::Schema),
+            Read::IdsOfGuid(guid) => {
+                let ids = self.by_guid(*guid)?.iter().map(|it| it.schema_id()).collect_tree::<BTreeSet<_>>();
+                let rows = ids.iter().map(|(context, id)| json!({ "context": listed(context), "id": id }));
+                Answer::Json(self.page(rows).into())
+            }
             Read::SubjectsOfId(id) => Answer::Names(
                 self.page(self.users(*id)?.iter().map(|it| it.subject.clone()).collect_tree::<BTreeSet<_>>()),
             ),
@@ -50,7 +60,7 @@ impl<'a> Context<'a> {
                 Answer::Numbers(self.page(found.map(|version| version.number)))
             }
             Read::Version(subject, which, shape) => {
-                Answer::One(Shown::new(self.select(subject, *which, options.deleted)?, *shape))
+                self.one(self.select(subject, *which, options.deleted)?, *shape, false)
             }
             Read::ReferencedBy(subject, which) => {
                 let found =
@@ -72,23 +82,75 @@ impl<'a> Context<'a> {
         items.into_iter().skip(self.options.offset).take(self.options.limit.unwrap_or(usize::MAX)).collect()
     }
 
+    /// Returns the context in which the client looks for an id or a GUID first.
+    fn own_context(&self) -> &'a Scope {
+        self.options.subject.context.as_ref().unwrap_or(&None)
+    }
+
+    fn found(&self, version: &Arc<Version>, shape: Shape) -> Answer {
+        self.one(version, shape, !is_in(&version.subject, self.own_context()))
+    }
+
+    /// Shows a version. A client that does not know its context needs the references qualified.
+    fn one(&self, version: &Arc<Version>, shape: Shape, is_elsewhere: bool) -> Answer {
+        if version.content.references.is_empty() || !(is_elsewhere || self.options.qualifies_references) {
+            return Answer::One(Shown::new(version, shape));
+        }
+        let mut content = Content { given_guid: Some(version.content.guid()), ..Content::clone(&version.content) };
+        let names_default = is_elsewhere || !is_in(&version.subject, &None);
+        content.references.iter_mut().for_each(|reference| reference.qualify(names_default));
+        Answer::One(Shown::new(&Arc::new(Version { content: Arc::new(content), ..Version::clone(version) }), shape))
+    }
+
+    /// Returns whether a read by id or GUID has found its first choice, so that no newer schema can take its place.
+    pub fn is_settled(&self, answer: &Answer) -> bool {
+        let Answer::One(Shown { version, .. }) = answer else { return true };
+        let wanted = &self.options.subject;
+        is_in(&version.subject, self.own_context())
+            && (wanted.context.is_some() || wanted.subject.is_empty() || *version.subject == *wanted.subject)
+    }
+
+    /// Returns the versions with a GUID that the client may read, and at least one. Those of its context are first.
+    fn by_guid(&self, guid: Uuid) -> Result<Vec<&'a Arc<Version>>, Error> {
+        let mut all: Vec<_> = self.view.by_id.values().filter(|it| it.content.guid() == guid).collect();
+        all.sort_by_key(|it| !is_in(&it.subject, self.own_context()));
+        let first = *all.first().ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {guid} not found")))?;
+        all.retain(|it| self.sees(&it.subject));
+        if all.is_empty() {
+            self.need_schema(first, guid)?;
+            all.push(first);
+        }
+        Ok(all)
+    }
+
     /// Returns the version that has an id's schema, if the client may read one subject with that id.
     fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
-        let first = self.view.with_id(id).next();
-        let first = first.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {id} not found")))?;
-        // Deserializers send their subject. It only decides between schemas that claim one id.
-        let own = self.options.subject.as_ref().and_then(|name| self.view.with_id(id).find(|it| it.subject == *name));
-        let found = own.unwrap_or(first);
-        if !self.view.with_id(id).any(|it| self.sees(&it.subject) && it.content == found.content) {
-            let message = format!("This needs the right `describe` on the topic of a subject with schema {id}.");
-            self.need(Describe, Some(&found.subject)).map_err(|_| Code::Forbidden.with(message))?;
+        let (view, wanted) = (self.view, &self.options.subject);
+        // Deserializers send their subject. It decides between contexts, and between schemas that claim one id.
+        let of_subject =
+            |context: &Scope| view.with_id((context.clone(), id)).find(|it| split(&it.subject).1 == wanted.subject);
+        let own = match &wanted.context {
+            _ if wanted.subject.is_empty() => None,
+            Some(context) => of_subject(context),
+            None => view.contexts().find_map(of_subject),
+        };
+        let found = own.or_else(|| view.with_id((self.own_context().clone(), id)).next());
+        let found = found.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {id} not found")))?;
+        if !view.with_id(found.schema_id()).any(|it| self.sees(&it.subject) && it.content == found.content) {
+            self.need_schema(found, id)?;
         }
         Ok(found)
     }
 
+    /// Checks the right to read a version, without naming its subject.
+    fn need_schema(&self, found: &Version, id: impl std::fmt::Display) -> Result<(), Error> {
+        let message = format!("This needs the right `describe` on the topic of a subject with schema {id}.");
+        self.need(Describe, Some(&found.subject)).map_err(|_| Code::Forbidden.with(message))
+    }
+
     /// Returns the versions with an id that a list shows, by subject and number.
     fn users(&self, id: i32) -> Result<Vec<&'a Arc<Version>>, Error> {
-        self.by_id(id)?;
+        let id = self.by_id(id)?.schema_id();
         let mut all: Vec<_> =
             self.view.with_id(id).filter(|it| self.lists(it.is_deleted) && self.sees(&it.subject)).collect();
         all.sort_by_key(|version| (&version.subject, version.number));

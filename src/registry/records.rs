@@ -2,14 +2,19 @@
 //!
 //! Compaction compares keys as bytes, so ours are spelled exactly as Confluent's.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use uuid::Uuid;
 
-use super::request::{Submitted, subject_of};
+use super::names::{as_subject, context_of, listed, parse_context, parse_scope};
+use super::request::Submitted;
 use super::values::{Config, Content, Mode, Name, Origin, Scope, Version, by_name};
 
 /// No key of a valid subject is longer, even if every character is escaped.
-const KEY_BYTES_MAX: usize = 2_048;
+const KEY_BYTES_MAX: usize = 4_096;
+/// The only tenant outside Confluent's cloud.
+pub(super) const TENANT: &str = "default";
 
 /// A record to append. One without a value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +33,10 @@ pub(super) enum Key {
     DeleteSubject(Name),
     /// Removes the soft-deleted versions.
     ClearSubject(Scope),
-    /// Other registries ignore it. Ours keeps the next id there.
-    Noop,
+    /// Lists a context, also while it is empty.
+    Context(Scope),
+    /// Other registries ignore it. Ours keeps a context's next id there.
+    Noop(Scope),
 }
 
 impl Key {
@@ -39,20 +46,21 @@ impl Key {
         struct Fields {
             keytype: String,
             subject: Option<String>,
+            context: Option<String>,
             version: Option<i32>,
             seq: Option<i64>,
         }
         let fields = (bytes.len() <= KEY_BYTES_MAX).then(|| serde_json::from_slice(bytes).ok()).flatten();
-        let Fields { keytype, subject, version, seq } = fields.ok_or("its key is not that of a registry")?;
-        let scope = subject.as_deref().map(subject_of).transpose();
-        let key = match (keytype.as_str(), scope.map_err(|_| "its subject is invalid, or in another context")?, version)
-        {
-            ("SCHEMA", Some(subject), Some(version @ 1..)) => Self::Schema(subject, version),
-            ("CONFIG", scope, _) => Self::Config(scope),
-            ("MODE", scope, _) => Self::Mode(scope),
-            ("DELETE_SUBJECT", Some(subject), _) => Self::DeleteSubject(subject),
-            ("CLEAR_SUBJECT", scope, _) => Self::ClearSubject(scope),
-            ("NOOP", ..) => Self::Noop,
+        let Fields { keytype, subject, context, version, seq } = fields.ok_or("its key is not that of a registry")?;
+        let scope = subject.map_or(Ok(None), |name| parse_scope(&None, &name)).map_err(|_| "its subject is invalid")?;
+        let key = match (keytype.as_str(), as_subject(&scope).cloned(), version, context) {
+            ("SCHEMA", Some(subject), Some(version @ 1..), _) => Self::Schema(subject, version),
+            ("CONFIG", ..) => Self::Config(scope),
+            ("MODE", ..) => Self::Mode(scope),
+            ("DELETE_SUBJECT", Some(subject), ..) => Self::DeleteSubject(subject),
+            ("CLEAR_SUBJECT", ..) => Self::ClearSubject(scope),
+            ("CONTEXT", .., Some(name)) => Self::Context(parse_context(&name).map_err(|_| "its context is invalid")?),
+            ("NOOP", ..) => Self::Noop(scope.as_deref().and_then(context_of)),
             _ => return Err("its key has an unknown type, or lacks a field"),
         };
         Ok((key, seq))
@@ -68,7 +76,11 @@ impl Key {
             Self::Mode(scope) => ("MODE", scope.as_ref()),
             Self::DeleteSubject(subject) => ("DELETE_SUBJECT", Some(subject)),
             Self::ClearSubject(scope) => ("CLEAR_SUBJECT", scope.as_ref()),
-            Self::Noop => ("NOOP", None),
+            Self::Context(context) => {
+                let name = json!(listed(context));
+                return format!(r#"{{"keytype":"CONTEXT","tenant":"{TENANT}","context":{name},"magic":0}}"#).into();
+            }
+            Self::Noop(context) => ("NOOP", context.as_ref()),
         };
         let subject = subject.map(|name| format!(r#""subject":{},"#, json!(name))).unwrap_or_default();
         format!(r#"{{"keytype":"{kind}",{subject}"magic":0}}"#).into()
@@ -101,6 +113,8 @@ impl Version {
             subject: &'a str,
             version: i32,
             id: i32,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            md5: Option<String>,
             #[serde(flatten)]
             content: &'a Content,
             schema: &'a str,
@@ -113,6 +127,7 @@ impl Version {
             subject,
             version: *number,
             id: *id,
+            md5: content.given_guid.map(|guid| BASE64_STANDARD.encode(guid.as_bytes())),
             content,
             schema: &content.text,
             deleted: *is_deleted,
@@ -131,6 +146,9 @@ pub(super) struct Fields {
     pub next_id: Option<i64>,
     pub katomic_origin: Option<Origin>,
     mode: Option<String>,
+    /// In base64.
+    #[serde(rename = "md5")]
+    guid: Option<String>,
 }
 
 impl Fields {
@@ -144,8 +162,12 @@ impl Fields {
     }
 }
 
-pub(super) fn content_of(value: &[u8]) -> Option<Content> {
-    Some(Submitted::of_any_size(value).ok()?.content)
+pub(super) fn content_of(subject: &str, value: &[u8], fields: &Fields) -> Option<Content> {
+    let (mut content, context) = (Submitted::of_any_size(value).ok()?.content, context_of(subject));
+    content.references.iter_mut().for_each(|reference| reference.resolve(&context));
+    content.given_guid =
+        fields.guid.as_ref().and_then(|text| Uuid::from_slice(&BASE64_STANDARD.decode(text).ok()?).ok());
+    Some(content)
 }
 
 pub(super) fn config_of(value: &[u8]) -> Option<Config> {

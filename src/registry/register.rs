@@ -1,16 +1,17 @@
-//! Registers and looks up schemas. An equal schema has one id in all subjects.
+//! Registers and looks up schemas. An equal schema has one id in all subjects of a context.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::answer::Answer;
-use super::context::{Context, Plan};
+use super::decider::{Decider, Plan};
 use super::error::{Code, Error};
+use super::names::context_of;
 use super::parser::{self, Parser};
 use super::request::{RECORD_BYTES_MAX, Submitted, too_large};
-use super::values::{Content, Mode, Name, Origin, Version};
+use super::values::{Content, Identities, Mode, Name, Origin, Scope, Version};
 use super::view::View;
-use crate::schemas::{Checks, Identity, Likeness, Schema};
+use crate::schemas::{Checks, Format, Identity, Likeness, Schema};
 use crate::types::acl::Operation::{Describe, Write};
 
 const OTHER_POSITIONS: &str = "Schema not found. A version differs only in how or where it declares a map, which \
@@ -21,14 +22,16 @@ struct Wanted {
     content: Content,
     normalize: bool,
     /// `None` if it cannot be parsed. Then only the same text matches, which another registry may have stored.
-    identity: Option<Identity>,
-    likeness: Option<Box<Likeness>>,
+    identities: Option<Identities>,
 }
 
 impl Wanted {
     fn set_parsed(&mut self, schema: Option<Arc<Schema>>) {
-        self.identity = schema.as_ref().map(|schema| schema.identity(self.normalize));
-        self.likeness = schema.and_then(|schema| schema.likeness());
+        self.identities = schema.as_deref().map(Identities::from);
+    }
+
+    fn identity(&self) -> Option<Identity> {
+        self.identities.as_ref().map(|own| own.exact[usize::from(self.normalize)])
     }
 
     /// Returns whether a stored schema has all that the request has given beside the text.
@@ -38,43 +41,72 @@ impl Wanted {
             || self.normalize
                 && own.references.len() == stored.references.len()
                 && BTreeSet::from_iter(&own.references) == BTreeSet::from_iter(&stored.references);
+        has_references && self.has_same_annotations(stored)
+    }
+
+    fn has_same_annotations(&self, stored: &Content) -> bool {
+        let own = &self.content;
         own.format == stored.format
-            && has_references
             && (own.metadata.is_none() || own.metadata == stored.metadata)
             && (own.rule_set.is_none() || own.rule_set == stored.rule_set)
     }
 
     /// Returns whether a stored schema is this one, in all that the request has given.
     fn matches(&self, view: &View, stored: &Content) -> bool {
-        let is_equal = |identity| parser::identity(view, stored, self.normalize) == Some(identity);
-        self.has_same_fields(stored) && (self.content.text == stored.text || self.identity.is_some_and(is_equal))
+        self.has_same_fields(stored) && (self.content.text == stored.text || self.has_identity_of(view, stored))
     }
 
-    /// Returns the likenesses of this schema and a stored one, if only their maps and the order of fields differ.
-    fn resembles<'a>(&'a self, view: &View, stored: &'a Content) -> Option<[&'a Likeness; 2]> {
-        let own = self.likeness.as_deref().filter(|_| self.has_same_fields(stored))?;
-        let other = parser::identities(view, stored)?.likeness.as_deref()?;
-        (own.any_position == other.any_position).then_some([own, other])
+    fn has_identity_of(&self, view: &View, stored: &Content) -> bool {
+        self.identity().is_some_and(|own| parser::identity(view, stored, self.normalize) == Some(own))
     }
 
-    /// Returns the newest version that is this schema, or else one whose id its clients have had before.
+    /// Returns the first of some equal versions that is also spelled alike, or else the first. An earlier release or
+    /// another registry may have given them several ids.
+    fn closest<'a>(&self, view: &View, equal: impl Iterator<Item = &'a Arc<Version>>) -> Option<&'a Arc<Version>> {
+        let spelling = |of: Option<&Identities>| of.map(|it| it.spellings[usize::from(self.normalize)]);
+        let is_alike = |stored: &Content| {
+            self.content.text == stored.text
+                || spelling(parser::identities(view, stored)) == spelling(self.identities.as_ref())
+        };
+        let mut equal = equal.peekable();
+        let first = equal.peek().copied();
+        equal.find(|it| is_alike(&it.content)).or(first)
+    }
+
+    /// Returns the likenesses of this schema and a stored one, if both are Protobuf.
+    fn likenesses<'a>(&'a self, view: &View, stored: &'a Content) -> Option<[&'a Likeness; 2]> {
+        let own = self.identities.as_ref()?.likeness.as_deref().filter(|_| self.has_same_fields(stored))?;
+        Some([own, parser::identities(view, stored)?.likeness.as_deref()?])
+    }
+
+    /// Returns whether the clients of this schema expect the id of a version that is not equal.
     ///
-    /// Redpanda ignores where a map stands. Katomic 0.2 ignored how it is spelled, which is followed only for a client
-    /// that cannot get a new version.
+    /// Katomic 0.2 ignored how a map is spelled, which is followed only for a client that cannot get a new version.
+    fn resembles(&self, view: &View, version: &Version, may_add: bool) -> bool {
+        let (form, stored) = (usize::from(self.normalize), &*version.content);
+        // A generated Avro class has the referenced types in its own schema.
+        if self.content.format == Format::Avro && self.content.references.is_empty() {
+            return self.has_same_annotations(stored) && self.has_identity_of(view, stored);
+        }
+        self.likenesses(view, stored).is_some_and(|[own, stored]| match version.origin {
+            _ if own.is_descriptor_of(stored) => true,
+            Some(Origin::Here) => false,
+            Some(Origin::Elsewhere) => own.is_stored_as(stored, self.normalize, may_add),
+            None if may_add => false,
+            None => own.any_spelling[form] == stored.any_spelling[form] || own.is_printed_by_confluent_as(stored),
+        })
+    }
+
+    /// Returns the newest version that is this schema, or else one that resembles it.
     fn find<'a>(&self, view: &View, among: &[&'a Arc<Version>], may_add: bool) -> Option<&'a Arc<Version>> {
-        let form = usize::from(self.normalize);
-        let had_id = |version: &Version| {
-            self.resembles(view, &version.content).is_some_and(|[own, stored]| match version.origin {
-                Some(Origin::Here) => false,
-                Some(Origin::Elsewhere) if stored.has_maps_last => true,
-                Some(Origin::Elsewhere) | None => !may_add && own.any_spelling[form] == stored.any_spelling[form],
-            })
-        };
         let holds_id = |version: &Version| {
-            view.with_id(version.id).next().is_some_and(|it| parser::reads_alike(view, &it.content, &version.content))
+            view.with_id(version.schema_id())
+                .next()
+                .is_some_and(|it| parser::reads_alike(view, &it.content, &version.content))
         };
-        let newest = |fits: &dyn Fn(&Version) -> bool| among.iter().copied().rfind(|it| fits(it) && holds_id(it));
-        newest(&|version| self.matches(view, &version.content)).or_else(|| newest(&had_id))
+        let newest = || among.iter().copied().rev();
+        self.closest(view, newest().filter(|it| self.matches(view, &it.content) && holds_id(it)))
+            .or_else(|| newest().find(|it| self.resembles(view, it, may_add) && holds_id(it)))
     }
 
     /// Returns whether it can have the id of a stored schema.
@@ -84,11 +116,12 @@ impl Wanted {
     }
 }
 
-impl Context<'_> {
-    /// Checks the rights on a schema's references, and replaces their version −1 by the latest.
-    pub(super) fn resolved(&self, submitted: &Content) -> Result<Content, Error> {
+impl Decider<'_> {
+    /// Resolves a schema's references, checks the rights on them, and replaces their version −1 by the latest.
+    pub(super) fn resolved(&self, subject: &Name, submitted: &Content) -> Result<Content, Error> {
         let mut content = submitted.clone();
         for reference in &mut content.references {
+            reference.resolve(&context_of(subject));
             self.need(Describe, Some(&reference.subject))?;
             if reference.version == -1 {
                 reference.version =
@@ -100,18 +133,25 @@ impl Context<'_> {
 
     fn wanted(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Wanted, Error> {
         let normalize = self.options.normalize || self.view.config(&Some(subject.clone())).normalize == Some(true);
-        let mut content = self.resolved(&submitted.content)?;
+        let mut content = self.resolved(subject, &submitted.content)?;
         // With `normalize.schemas`, Java's serializer spells out map entries, but leaves them out of its indexes
         // (`ProtobufSchema.toMessageIndexes`). A descriptor in base64 cannot contain the option's name.
         if self.options.normalize
             && submitted.id.is_none_or(|id| id <= 0)
             && content.text.contains("map_entry")
-            && let Ok(schema) = parser.parse(self.view, &content, Checks::Strict)
-            && let Some(text) = schema.with_short_maps()
+            && let Ok(schema) = self.parse_next(subject, &content, parser)
+            && let Some((short, last)) = schema.with_short_maps().zip(schema.with_maps_last())
         {
-            content.text = text.into();
+            // Readers of the descriptor agree with those indexes only if the maps are last. But an id that the
+            // subject may have given to the text with `map<,>` comes first.
+            content.text = short.into();
+            let identity = parser.parse(self.view, &content, Checks::Lenient)?.identity(true);
+            let is_short = |it: &Version| parser::identity(self.view, &it.content, true) == Some(identity);
+            if !self.view.versions(subject).any(|it| it.origin.is_none() || is_short(it)) {
+                content.text = last.into();
+            }
         }
-        Ok(Wanted { content, normalize, identity: None, likeness: None })
+        Ok(Wanted { content, normalize, identities: None })
     }
 
     pub(super) fn look_up(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Answer, Error> {
@@ -127,7 +167,7 @@ impl Context<'_> {
         }
         let normal = Some(parsed?.identity(true));
         let has_other_positions = versions.iter().any(|it| {
-            wanted.resembles(self.view, &it.content).is_some()
+            wanted.likenesses(self.view, &it.content).is_some_and(|[own, stored]| own.has_other_maps(stored))
                 && parser::identity(self.view, &it.content, true) != normal
         });
         Err(Code::SchemaNotFound.with(if has_other_positions { OTHER_POSITIONS } else { "Schema not found" }))
@@ -135,11 +175,16 @@ impl Context<'_> {
 
     pub(super) fn register(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Plan, Error> {
         self.need(Write, Some(subject))?;
-        let (view, scope) = (self.view, Some(subject.clone()));
+        let (view, scope, context) = (self.view, Some(subject.clone()), context_of(subject));
+        let declaration = self.declare(&context)?;
         let (is_import, latest) = (view.mode(&scope) == Mode::Import, view.live(subject).next_back());
         let id = submitted.id.filter(|id| is_import || *id > 0);
         let mut wanted = self.wanted(subject, submitted, parser)?;
-        let parsed = parser.parse(view, &wanted.content, if is_import { Checks::Lenient } else { Checks::Strict });
+        let parsed = if is_import {
+            parser.parse(view, &wanted.content, Checks::Lenient)
+        } else {
+            self.parse_next(subject, &wanted.content, parser)
+        };
         // An imported schema may fail the strict checks, and its producers still register it at every start.
         let leniently = || latest.and_then(|_| parser.parse(view, &wanted.content, Checks::Lenient).ok());
         let searched = parsed.clone().ok().or_else(leniently);
@@ -177,17 +222,17 @@ impl Context<'_> {
             let mut sorted = content.clone();
             sorted.references.sort();
             // An Avro reference may use the types of one before it.
-            if parser::identity(view, &sorted, true) == wanted.identity {
+            if parser::identity(view, &sorted, true) == Some(schema.identity(true)) {
                 *content = sorted;
             }
         }
-        let (id, content) = self.identify(wanted, id, parser)?;
+        let (id, content) = self.identify(&context, wanted, id, parser)?;
         self.need_room(content.bytes())?;
-        let origin = content.may_have_maps().then_some(if is_import { Origin::Elsewhere } else { Origin::Here });
+        let origin = content.has_origin().then_some(if is_import { Origin::Elsewhere } else { Origin::Here });
         let version =
             Version { subject: subject.clone(), number, id, is_deleted: false, content, origin, offset: view.end };
         let record = Some(version.record()).filter(|it| it.bytes() <= RECORD_BYTES_MAX).ok_or_else(too_large)?;
-        Ok(Plan::new(Answer::version(&Arc::new(version)), vec![record]))
+        Ok(Plan::new(Answer::version(&Arc::new(version)), declaration.into_iter().chain([record]).collect()))
     }
 
     /// Returns the number of a new version. An import, which has an id, may choose it.
@@ -206,18 +251,24 @@ impl Context<'_> {
     }
 
     /// Returns a schema's id and the content to store. An id that exists keeps its text.
-    fn identify(&self, wanted: Wanted, given: Option<i32>, parser: &mut Parser) -> Result<(i32, Arc<Content>), Error> {
+    fn identify(
+        &self,
+        context: &Scope,
+        wanted: Wanted,
+        given: Option<i32>,
+        parser: &mut Parser,
+    ) -> Result<(i32, Arc<Content>), Error> {
         let is_equal = |version: &&Arc<Version>| wanted.equals(self.view, &version.content);
         let mut is_new = |identity| !parser.seen.may_have(self.view, &wanted.content, &identity, parser::identity);
         let holder = match given {
-            Some(id) => self.view.with_id(id).next(),
-            None if wanted.identity.is_some_and(&mut is_new) => None,
-            None => self.view.schemas().find(is_equal),
+            Some(id) => self.view.with_id((context.clone(), id)).next(),
+            None if wanted.identity().is_some_and(&mut is_new) => None,
+            None => wanted.closest(self.view, self.view.schemas(context).filter(is_equal)),
         };
-        match (holder, given.or(self.view.last_id.checked_add(1))) {
+        match (holder, given.or(self.last_id(context).checked_add(1))) {
             (Some(holder), _) if is_equal(&holder) => Ok((holder.id, holder.content.clone())),
             (Some(holder), _) => Err(Code::NotPermitted.with(format!("Another schema has the id {}.", holder.id))),
-            (None, Some(id)) => Ok((id, Arc::new(wanted.content))),
+            (None, Some(id)) => Ok((id, Arc::new(wanted.content.with_distinct_guid(self.view)))),
             (None, None) => Err(Code::StoreError.with(format!("No id is left: {} has been used.", i32::MAX))),
         }
     }

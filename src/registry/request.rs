@@ -1,18 +1,17 @@
 //! The registry's requests, and the parsers of their bodies. As elsewhere, unknown fields and nulls are ignored.
 
-use std::sync::OnceLock;
-
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use uuid::Uuid;
 
 use super::error::{Code, Error};
+use super::names::{DEFAULT, Pattern, context_of, split};
 use super::values::{Config, Content, Mode, Name, Opaque, Reference, Scope, by_name};
 use crate::schemas::{Format, MAX_REFERENCES};
 use crate::types::atomic::{AtMost, TOO_MANY};
 
 /// The most bytes of a schema's record. It fits the default `max.message.bytes`.
 pub(super) const RECORD_BYTES_MAX: usize = 1_000_000;
-const SUBJECT_BYTES_MAX: usize = 255;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Request {
@@ -23,6 +22,7 @@ pub(crate) enum Request {
     Compare(Name, Option<Selector>, Submitted),
     DeleteSubject(Name),
     DeleteVersion(Name, Selector),
+    DeleteContext(Scope),
     /// `None` deletes it.
     SetConfig(Scope, Option<Config>),
     SetMode(Scope, Option<Mode>),
@@ -32,8 +32,13 @@ pub(crate) enum Request {
 #[derive(Clone, Debug)]
 pub(crate) enum Read {
     Formats,
+    /// Redpanda's ACLs of subjects, of which there are none. Its operator lists them for every user.
+    Acls,
     Schemas,
     Id(i32, Shape),
+    Guid(Uuid),
+    IdsOfGuid(Uuid),
+    Contexts,
     SubjectsOfId(i32),
     VersionsOfId(i32),
     Subjects,
@@ -45,6 +50,7 @@ pub(crate) enum Read {
 }
 
 impl Read {
+    /// Returns whether it may pass over all versions.
     pub fn is_list(&self) -> bool {
         !matches!(self, Self::Formats | Self::Id(..) | Self::Version(..) | Self::Config(_) | Self::Mode(_))
     }
@@ -79,7 +85,7 @@ impl Selector {
     }
 }
 
-/// The query parameters.
+/// The query parameters, and the context of the base URL.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options {
     pub deleted: bool,
@@ -92,23 +98,14 @@ pub(crate) struct Options {
     pub default_to_global: bool,
     /// `format=serialized`.
     pub is_serialized: bool,
-    pub subject_prefix: String,
-    pub subject: Option<Name>,
+    /// `referenceFormat=qualified`.
+    pub qualifies_references: bool,
+    pub context_prefix: String,
+    pub subject_prefix: Pattern,
+    /// Where an id is searched.
+    pub subject: Pattern,
     pub offset: usize,
     pub limit: Option<usize>,
-}
-
-/// Validates a subject, and drops the name of the default context.
-pub(crate) fn subject_of(given: &str) -> Result<Name, Error> {
-    let name = given.strip_prefix(":.:").unwrap_or(given);
-    let reason = if name.starts_with(":.") || name.starts_with(":*:") {
-        "this registry has no contexts".to_owned()
-    } else if !(1..=SUBJECT_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
-        format!("a subject has 1 to {SUBJECT_BYTES_MAX} bytes, and no control characters")
-    } else {
-        return Ok(name.into());
-    };
-    Err(Code::InvalidSubject.with(format!("Invalid subject: {reason}.")))
 }
 
 /// Parses a body. `code` is for JSON with the wrong fields.
@@ -161,17 +158,37 @@ impl Submitted {
         let name = schema_type.filter(|name| !name.is_empty()).map(|name| name.to_ascii_uppercase());
         let format = name.map_or(Some(Format::Avro), |name| Format::from_name(&name));
         let format = format.ok_or_else(|| Code::InvalidSchema.with("schemaType must be AVRO, JSON or PROTOBUF."))?;
-        let mut references = references.unwrap_or_default().0;
-        for reference in &mut references {
-            reference.subject = subject_of(&reference.subject).unwrap_or_else(|_| reference.subject.clone());
-        }
-        let content = Content { format, references, metadata, rule_set, text: schema, identities: OnceLock::new() };
+        let references = references.unwrap_or_default().0;
+        let content = Content { format, references, metadata, rule_set, text: schema, ..Content::default() };
         // Clients send −1 and 0 for what they leave to the registry.
         Ok(Self { content, id: id.filter(|id| *id >= 0), version: version.filter(|version| *version > 0) })
     }
 }
 
 impl Request {
+    /// Returns the context that it may change.
+    pub fn changed_context(&self) -> Option<Scope> {
+        match self {
+            Self::Read(_) | Self::LookUp(..) | Self::Compare(..) => None,
+            Self::Register(name, _) | Self::DeleteSubject(name) | Self::DeleteVersion(name, _) => {
+                Some(context_of(name))
+            }
+            Self::DeleteContext(scope) | Self::SetConfig(scope, _) | Self::SetMode(scope, _) => {
+                Some(scope.as_deref().and_then(context_of))
+            }
+        }
+    }
+
+    /// Returns whether Katomic 0.2 would skip or misread its records.
+    pub fn needs_upgrade(&self) -> bool {
+        let has_context = |reference: &Reference| !matches!(split(&reference.subject).0, "" | DEFAULT);
+        match self {
+            Self::Register(_, schema) if schema.content.references.iter().any(has_context) => true,
+            Self::SetConfig(_, Some(Config { validate: Some(_), .. })) => true,
+            _ => self.changed_context().flatten().is_some(),
+        }
+    }
+
     /// Parses the body of `PUT /config`.
     pub fn set_config(scope: Scope, body: &[u8]) -> Result<Self, Error> {
         #[derive(Deserialize)]
@@ -187,6 +204,7 @@ impl Request {
             override_metadata: Option<IgnoredAny>,
             default_rule_set: Option<IgnoredAny>,
             override_rule_set: Option<IgnoredAny>,
+            validate_new_schemas: Option<bool>,
             validate_fields: Option<bool>,
             validate_rules: Option<bool>,
         }
@@ -196,14 +214,17 @@ impl Request {
         if others.iter().chain(&inherited).any(Option::is_some)
             || [body.validate_fields, body.validate_rules].contains(&Some(true))
         {
-            return Err(Code::NotPermitted.with("Only `compatibility` and `normalize` can be set."));
+            return Err(
+                Code::NotPermitted.with("Only `compatibility`, `normalize` and `validateNewSchemas` can be set.")
+            );
         }
         let level = body.compatibility.or(body.compatibility_level).as_deref().map(by_name).transpose();
         let level = level.map_err(|error| Code::InvalidLevel.with(format!("Invalid compatibility level: {error}")))?;
-        if level.is_none() && body.normalize.is_none() {
-            return Err(Code::InvalidLevel.with("The body needs `compatibility` or `normalize`."));
+        let config = Config { level, normalize: body.normalize, validate: body.validate_new_schemas };
+        if config == Config::default() {
+            return Err(Code::InvalidLevel.with("The body needs `compatibility`, `normalize` or `validateNewSchemas`."));
         }
-        Ok(Self::SetConfig(scope, Some(Config { level, normalize: body.normalize })))
+        Ok(Self::SetConfig(scope, Some(config)))
     }
 
     /// Parses the body of `PUT /mode`.

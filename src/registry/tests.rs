@@ -46,8 +46,8 @@ impl Topic {
 
     fn decide(&mut self, request: &Request, permanent: bool) -> Result<Plan, Code> {
         let options = Options { permanent, force: true, ..Options::default() };
-        let context = Context { view: &self.view, rights: &Superuser, options: &options };
-        context.decide(request, &mut self.parser).map_err(|error| error.code)
+        let decider = Decider { view: &self.view, rights: &Superuser, options: &options, id_floor: 0 };
+        decider.decide(request, &mut self.parser).map_err(|error| error.code)
     }
 
     fn run(&mut self, request: &Request, permanent: bool) -> Result<Plan, Code> {
@@ -75,16 +75,21 @@ fn register(subject: &str, body: &Value) -> Request {
 }
 
 fn request(kind: u8, subject: &str, number: i32) -> Request {
-    let (schema, scope) = (json!({ "type": "int", "mark": number }).to_string(), (number > 1).then(|| subject.into()));
+    let schema = json!({ "type": "int", "mark": number }).to_string();
+    let scope = if number > 1 { Some(subject.into()) } else { names::context_of(subject) };
     match kind {
         0..4 => register(subject, &json!({ "schema": schema })),
         4 => register(subject, &json!({ "schema": schema, "id": 1_000 * number, "version": 5 - number })),
         5..8 => Request::DeleteVersion(subject.into(), Selector::Number(number)),
         8..11 => Request::DeleteSubject(subject.into()),
-        11 => Request::SetConfig(scope, Some(Config { level: Some(Level::Full), normalize: Some(number == 2) })),
+        11 => Request::SetConfig(
+            scope,
+            Some(Config { level: Some(Level::Full), normalize: Some(number == 2), validate: None }),
+        ),
         12 => Request::SetConfig(scope, None),
         13 => Request::SetMode(scope, Some(Mode::Import)),
-        _ => Request::SetMode(scope, None),
+        14 => Request::SetMode(scope, None),
+        _ => Request::DeleteContext(names::context_of(subject)),
     }
 }
 
@@ -93,7 +98,7 @@ proptest! {
 
     #[test]
     fn compaction_changes_no_view_and_no_id_gets_a_second_schema(
-        steps in vec((0..15u8, "[ab]", 1..5, any::<[bool; 2]>()), 0..80),
+        steps in vec((0..17u8, "a|b|:[.]x:a", 1..5, any::<[bool; 2]>()), 0..120),
         until in any::<prop::sample::Index>(),
     ) {
         let (mut topic, mut given) = (Topic::default(), BTreeMap::new());
@@ -105,7 +110,7 @@ proptest! {
                 topic.append(record);
             }
             for version in topic.view.all() {
-                prop_assert_eq!(&*given.entry(version.id).or_insert(version.content.clone()), &version.content);
+                prop_assert_eq!(&*given.entry(version.schema_id()).or_insert(version.content.clone()), &version.content);
             }
         }
         let end = topic.records.len();
@@ -130,7 +135,7 @@ proptest! {
         for (kind, subject, number, permanent) in steps {
             drop(topic.run(&request(kind, &subject, number), permanent));
             for view in [&topic.view, &topic.compacted(topic.records.len(), false)] {
-                prop_assert!(view.with_id(1).next().is_none_or(|it| &*it.content.text == "\"int\""));
+                prop_assert!(view.with_id((None, 1)).next().is_none_or(|it| &*it.content.text == "\"int\""));
             }
         }
     }
@@ -208,5 +213,22 @@ fn a_record_with_an_empty_value_deletes_its_version_level_or_mode() {
     for Record { key, .. } in topic.records.clone() {
         topic.append(Record { key, value: Some(Vec::new()) });
     }
-    assert_eq!((topic.view.items(), topic.view.last_id), (0, 1));
+    assert_eq!((topic.view.items(), topic.view.context(&None).last_id), (0, 1));
+}
+
+#[test]
+fn a_context_beyond_the_limit_is_refused_until_another_is_deleted() {
+    let mut topic = Topic::default();
+    for at in 0..contexts::CONTEXTS_MAX {
+        assert_eq!(json!(topic.run(&request(0, &format!(":.{at}:s"), 1), false).unwrap().answer)["id"], 1);
+    }
+    let new = request(0, ":.new:s", 1);
+    assert_eq!(topic.run(&new, false).unwrap_err(), Code::TooLarge);
+    for (kind, subject, permanent) in
+        [(0, "s", false), (0, ":.1:t", false), (8, ":.0:s", false), (8, ":.0:s", true), (15, ":.0:s", false)]
+    {
+        topic.run(&request(kind, subject, 1), permanent).unwrap();
+    }
+    topic.run(&new, false).unwrap();
+    assert_eq!(topic.view.erased_ids().count(), 0, "a deleted context needs no mark of its own");
 }

@@ -5,34 +5,38 @@ use std::sync::{Arc, OnceLock};
 use serde::de::{DeserializeOwned, IntoDeserializer, value};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
+use uuid::Uuid;
 
-use crate::schemas::{Format, Identity, Likeness};
+use super::names::context_of;
+pub(super) use super::reference::Reference;
+use crate::schemas::{Format, Identity, Likeness, Schema};
 
 /// JSON up to this size is compared by its meaning, and larger JSON by its text. A parsed tree can take 100 times more.
 const SORTED_BYTES_MAX: usize = 64 << 10;
 
 /// The name of a subject.
 pub(crate) type Name = Arc<str>;
-/// A subject, or with `None` the whole registry.
+/// A subject or a context. `None` is the default context.
 pub(crate) type Scope = Option<Name>;
-
-/// A version that a schema uses under `name`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Reference {
-    pub name: String,
-    pub subject: Name,
-    pub version: i32,
-}
+/// A context, and a schema's id in it.
+pub(super) type SchemaId = (Scope, i32);
 
 /// JSON that the registry stores without reading it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "Box<RawValue>")]
 pub(crate) struct Opaque(pub Box<RawValue>);
 
+impl Opaque {
+    /// Returns its tree, unless it is too large for that.
+    pub fn parsed(&self) -> Option<serde_json::Value> {
+        Some(self.0.get()).filter(|text| text.len() <= SORTED_BYTES_MAX)?.parse().ok()
+    }
+}
+
 impl From<Box<RawValue>> for Opaque {
     fn from(raw: Box<RawValue>) -> Self {
-        let sorted = || serde_json::value::to_raw_value(&raw.get().parse::<serde_json::Value>().ok()?).ok();
-        Self((raw.get().len() <= SORTED_BYTES_MAX).then(sorted).flatten().unwrap_or(raw))
+        let given = Self(raw);
+        given.parsed().and_then(|sorted| serde_json::value::to_raw_value(&sorted).ok()).map_or(given, Self)
     }
 }
 
@@ -43,7 +47,7 @@ impl PartialEq for Opaque {
 }
 
 /// What an id stands for. It serializes to the fields that stand beside `schema`.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Content {
     #[serde(rename = "schemaType", serialize_with = "format_name")]
     pub format: Format,
@@ -58,16 +62,29 @@ pub(crate) struct Content {
     /// Set once a request has needed them. `None` if the text cannot be parsed.
     #[serde(skip)]
     pub identities: OnceLock<Option<Identities>>,
+    /// The GUID that its record has in place of the hash.
+    #[serde(skip)]
+    pub given_guid: Option<Uuid>,
+    #[serde(skip)]
+    pub hashed_guid: OnceLock<Uuid>,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Identities {
     /// As written and in normal form.
     pub exact: [Identity; 2],
+    pub spellings: [Identity; 2],
     pub likeness: Option<Box<Likeness>>,
 }
 
-/// Which registry gave a version its id. That decides which spellings of a Protobuf map had this id.
+impl From<&Schema> for Identities {
+    fn from(schema: &Schema) -> Self {
+        let [exact, spellings] = [Schema::identity, Schema::spelling].map(|of| [of(schema, false), of(schema, true)]);
+        Self { exact, spellings, likeness: schema.likeness() }
+    }
+}
+
+/// Which registry gave a version its id. That decides which spellings of a Protobuf file had this id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Origin {
@@ -87,9 +104,9 @@ impl PartialEq for Content {
 }
 
 impl Content {
-    /// Returns false if it has no Protobuf map, without parsing it.
-    pub fn may_have_maps(&self) -> bool {
-        self.format == Format::Protobuf && self.text.contains("map")
+    /// Returns whether its versions keep their [`Origin`].
+    pub fn has_origin(&self) -> bool {
+        self.format == Format::Protobuf
     }
 
     /// Returns about how much memory it takes.
@@ -108,10 +125,36 @@ pub(crate) struct Version {
     pub id: i32,
     pub is_deleted: bool,
     pub content: Arc<Content>,
-    /// `None` if Katomic 0.2 has stored it, or if it has no maps.
+    /// `None` unless it is Protobuf, or if its record may be Katomic 0.2's. Older ones of Confluent look the same.
     pub origin: Option<Origin>,
     /// Of the record that decides its rank among the versions with its id.
     pub offset: i64,
+}
+
+impl Version {
+    pub(super) fn schema_id(&self) -> SchemaId {
+        (context_of(&self.subject), self.id)
+    }
+}
+
+/// What the records say of a context.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Context {
+    /// It has a record of the type `CONTEXT`.
+    pub is_declared: bool,
+    pub versions: usize,
+    /// The highest id that was ever seen.
+    pub last_id: i32,
+    /// The number of versions with that id.
+    pub holders: usize,
+    /// The highest id as its record of the type `NOOP` has it.
+    pub noted_id: i32,
+}
+
+impl Context {
+    pub fn exists(&self) -> bool {
+        self.is_declared || self.versions > 0
+    }
 }
 
 /// A compatibility level.
@@ -134,18 +177,24 @@ impl std::fmt::Display for Level {
     }
 }
 
-/// The configuration of one scope. What it leaves out comes from the global one.
+/// The configuration of one scope. What it leaves out is inherited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Config {
     #[serde(rename = "compatibilityLevel", skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub normalize: Option<bool>,
+    #[serde(rename = "validateNewSchemas", skip_serializing_if = "Option::is_none")]
+    pub validate: Option<bool>,
 }
 
 impl Config {
     pub fn or(self, other: Self) -> Self {
-        Self { level: self.level.or(other.level), normalize: self.normalize.or(other.normalize) }
+        Self {
+            level: self.level.or(other.level),
+            normalize: self.normalize.or(other.normalize),
+            validate: self.validate.or(other.validate),
+        }
     }
 }
 

@@ -64,6 +64,8 @@ enum Command {
     Registry {
         #[command(flatten)]
         format: print::Format,
+        #[command(flatten)]
+        context: registry::Context,
         #[command(subcommand)]
         command: registry::Command,
     },
@@ -131,7 +133,7 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
         Command::Security(Security::Acl(command)) | Command::Acl(OlderSecurity::Acl(command)) => {
             acl::run(&flags, command)
         }
-        Command::Registry { format, command } => registry::run(&flags, format, command),
+        Command::Registry { format, context, command } => registry::run(&flags, format, &context, command),
         Command::Profile(command) => profiles::run(&flags.profiles(), command).map(Into::into),
         Command::Version => Ok(format!("rpk (Katomic) {}\n", env!("CARGO_PKG_VERSION")).into()),
     };

@@ -82,9 +82,12 @@ pub(in crate::http) async fn follow(registry: Arc<Registry>, api: Arc<OnceLock<A
 }
 
 fn publish(views: &Views, view: &View) {
+    gauge!("katomic_registry_contexts").set(view.contexts().count() as f64);
     gauge!("katomic_registry_subjects").set(view.subjects().len() as f64);
     gauge!("katomic_registry_versions").set(view.all().len() as f64);
     gauge!("katomic_registry_bytes").set(view.bytes() as f64);
+    gauge!("redpanda_schema_registry_cache_schema_count").set(view.ids as f64);
+    gauge!("redpanda_schema_registry_cache_schema_memory_bytes").set(view.bytes() as f64);
     views.send_modify(|shown| {
         // This node's own write may be ahead of its replica.
         if shown.as_ref().is_none_or(|shown| shown.topic != view.topic || shown.end <= view.end) {
@@ -103,10 +106,11 @@ fn report(offset: i64, remark: Remark) {
                 tracing::warn!(offset, reason, left_out, "the schema registry skips a record of its topic");
             }
         }
-        Remark::TookId(id) => {
+        Remark::TookId((context, id)) => {
             counter!("katomic_registry_id_conflicts_total").increment(1);
             if let Some(left_out) = CONFLICTS.allow() {
-                tracing::warn!(offset, id, left_out, "two schemas claim one id, and the first one is served");
+                let context = context.as_deref();
+                tracing::warn!(offset, context, id, left_out, "two schemas claim one id, and the first one is served");
             }
         }
     }
@@ -179,12 +183,19 @@ impl Follower {
 }
 
 pub(super) fn describe_metrics() {
+    describe_gauge!("katomic_registry_contexts", "Contexts in the schema registry, with the default one");
     describe_gauge!("katomic_registry_subjects", "Subjects in the schema registry, with the soft-deleted ones");
     describe_gauge!("katomic_registry_versions", "Versions in the schema registry, with the soft-deleted ones");
     describe_gauge!(
         "katomic_registry_bytes",
         Unit::Bytes,
         "Size of those versions, which counts against the registry's limit"
+    );
+    describe_gauge!("redpanda_schema_registry_cache_schema_count", "Schema ids in all contexts of the schema registry");
+    describe_gauge!(
+        "redpanda_schema_registry_cache_schema_memory_bytes",
+        Unit::Bytes,
+        "The same as katomic_registry_bytes"
     );
     describe_counter!(
         "katomic_registry_skipped_records_total",

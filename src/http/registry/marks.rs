@@ -2,13 +2,12 @@
 //!
 //! A write is marked before it is appended. What other writers have added is marked when this node reads it.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
 use crate::api::Api;
-use crate::registry::{TOPIC, View};
+use crate::registry::{Scope, TOPIC, View};
 use crate::state::Machine;
 use crate::state::command::{ConfigChange, FeatureLevel};
 use crate::state::topics::Topic;
@@ -17,20 +16,19 @@ use crate::state::topics::Topic;
 const MARKED_WITHIN: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 
-/// Returns the view with the ids taken that its records do not show.
-pub(super) fn with_floor(api: &Api, mut view: Arc<View>) -> Arc<View> {
-    let floor = api.log.read(|machine| Some(machine.configs().schema_id_floor(machine.topics().named(TOPIC)?)));
-    if let Some(floor) = floor.filter(|floor| *floor > view.last_id) {
-        Arc::make_mut(&mut view).last_id = floor;
-    }
-    view
+/// Returns the highest id of a context that the records may not show.
+pub(super) fn id_floor(api: &Api, context: &Scope) -> i32 {
+    api.log.read(|machine| {
+        let of_all = machine.topics().named(TOPIC).map_or(0, |topic| machine.configs().schema_id_floor(topic));
+        of_all.max(machine.configs().erased_schema_id(context.as_deref().unwrap_or_default()))
+    })
 }
 
 fn changes(machine: &Machine, view: &View, claims: impl FnOnce(&Topic) -> bool) -> Vec<ConfigChange> {
     // The first release would show the marks as settings.
     let topic = view.topic.filter(|_| machine.feature_level() >= FeatureLevel::RESTARTS);
     let Some(topic) = topic.and_then(|id| machine.topics().get(id)) else { return Vec::new() };
-    let mut changes = machine.configs().mark_schema_ids(topic, view.last_id, view.erased_id());
+    let mut changes = machine.configs().mark_schema_ids(topic, view.last_ids(), view.erased_ids());
     if claims(topic) {
         changes.extend(machine.configs().claim_registry_topic(topic));
     }

@@ -23,7 +23,8 @@ use tokio::time::{Instant, timeout_at};
 use super::body::{self, Share};
 use super::reply::Reply;
 use crate::api::{Api, RegistryAccess};
-use crate::registry::{Answer, Code, Context, Error, Options, Plan, Read, Request, Rights, View};
+use crate::registry::{Answer, Code, Decider, Error, Options, Plan, Read, Request, Rights, View};
+use crate::state::command::FeatureLevel;
 use crate::types::acl::Operation;
 pub(crate) use follow::Views;
 pub(super) use follow::follow;
@@ -35,6 +36,8 @@ use worker::Worker;
 
 /// How long a request is tried.
 const DECIDED_WITHIN: Duration = Duration::from_secs(10);
+/// How long a read by id asks the leader whether a first context has been created.
+const CONFIRMED_WITHIN: Duration = Duration::from_millis(500);
 
 /// Limits the answers in memory that can be large before they are written: lists and descriptors.
 static LARGE_ANSWERS: Semaphore = Semaphore::const_new(4);
@@ -68,8 +71,14 @@ impl Rights for RegistryAccess {
 }
 
 impl Call {
-    fn on<'a>(&'a self, view: &'a View) -> Context<'a> {
-        Context { view, rights: &self.access, options: &self.options }
+    fn on<'a>(&'a self, view: &'a View) -> Decider<'a> {
+        Decider { view, rights: &self.access, options: &self.options, id_floor: 0 }
+    }
+
+    fn read(&self, view: &View, read: &Read) -> Result<Answer, Error> {
+        // The first search for a GUID hashes every schema.
+        let bytes = if matches!(read, Read::Guid(_) | Read::IdsOfGuid(_)) { view.bytes() } else { 0 };
+        body::compute(bytes, || self.on(view).read(read))
     }
 
     /// Waits for something that other requests use too.
@@ -96,7 +105,7 @@ impl Registry {
         (head, content): (&Parts, Incoming),
         share: &mut Share,
     ) -> Result<Reply, Refusal> {
-        let options = paths::options(head.uri.query().unwrap_or_default())?;
+        let options = paths::options(head.uri.path(), head.uri.query().unwrap_or_default())?;
         let request = match route {
             Route::Root | Route::Ready => return Ok(Reply::new("{}".into())),
             Route::Plain(request) => *request,
@@ -110,33 +119,46 @@ impl Registry {
         let is_list = matches!(&call.request, Request::Read(read) if read.is_list());
         let _turn =
             if is_list || call.options.is_serialized { Some(call.wait(LARGE_ANSWERS.acquire()).await?) } else { None };
-        let plan = self.decide(&call, &view).await?;
-        let answer = if plan.records.is_empty() { plan.answer } else { self.write(api, &call, view, plan).await? };
+        let plan = self.decide(api, &call, &view).await?;
+        let mut answer = if plan.records.is_empty() { plan.answer } else { self.write(api, &call, view, plan).await? };
+        if render::is_from_old_java(head) {
+            answer.shorten(matches!(call.request, Request::Register(..)));
+        }
         drop(call);
         render::success(&answer, share).await
     }
 
-    /// Returns a view that has every acknowledged write. An id never changes, so any view that has it will do.
+    /// Returns a view that has every acknowledged write. An id never changes, so any view that has it will do,
+    /// unless a newer schema in another context could fit the request better.
     async fn view_for(&self, api: &Api, call: &Call) -> Result<Arc<View>, Error> {
-        if let Request::Read(read @ (Read::Id(..) | Read::Formats)) = &call.request
+        if let Request::Read(read @ (Read::Id(..) | Read::Guid(_) | Read::Formats)) = &call.request
             && let Some(view) = self.store.local(api)
-            && call.on(&view).read(read).is_ok()
+            && let Ok(answer) = call.read(&view, read)
         {
-            return Ok(view);
+            if call.on(&view).is_settled(&answer) {
+                return Ok(view);
+            }
+            if view.contexts().all(Option::is_none) {
+                return Ok(self.store.current(api, Instant::now() + CONFIRMED_WITHIN).await.unwrap_or(view));
+            }
         }
         self.store.current(api, call.deadline).await
     }
 
-    async fn decide(&self, call: &Arc<Call>, view: &Arc<View>) -> Result<Plan, Error> {
+    async fn decide(&self, api: &Api, call: &Arc<Call>, view: &Arc<View>) -> Result<Plan, Error> {
         if let (Request::Read(read), false) = (&call.request, call.options.is_serialized) {
-            return call.on(view).read(read).map(Plan::from);
+            return call.read(view, read).map(Plan::from);
         }
         let (own, view) = (call.clone(), view.clone());
-        call.wait(self.worker.run(move |parser| own.on(&view).decide(&own.request, parser))).await?
+        let id_floor = call.request.changed_context().map_or(0, |context| marks::id_floor(api, &context));
+        let decided = self.worker.run(move |parser| Decider { id_floor, ..own.on(&view) }.decide(&own.request, parser));
+        call.wait(decided).await?
     }
 
     /// Appends a plan's records, and decides again for as long as other writers come first.
     async fn write(&self, api: &Api, call: &Arc<Call>, mut view: Arc<View>, mut plan: Plan) -> Result<Answer, Error> {
+        let level = if call.request.needs_upgrade() { FeatureLevel::MOVES } else { FeatureLevel::ATOMIC };
+        store::await_level(api, level, call.deadline).await?;
         let mut writer = call.wait(self.store.writer(api)).await?;
         let mut of_first_part = None;
         loop {
@@ -155,7 +177,7 @@ impl Registry {
                 }
             }
             view = self.store.current(api, call.deadline).await?;
-            plan = self.decide(call, &view).await?;
+            plan = self.decide(api, call, &view).await?;
             if plan.records.is_empty() {
                 return Ok(plan.answer);
             }

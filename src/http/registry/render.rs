@@ -2,7 +2,8 @@
 
 use std::io;
 
-use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT, X_CONTENT_TYPE_OPTIONS};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode};
 use serde_json::json;
 
@@ -76,6 +77,16 @@ pub(in crate::http) fn typed(mut reply: Reply, request: &HeaderMap) -> Reply {
     reply
 }
 
+/// Returns whether a request may be from Confluent's Java client before 6.2, which fails on any unknown field.
+pub(super) fn is_from_old_java(head: &Parts) -> bool {
+    let begins =
+        |value: Option<&HeaderValue>, start: &str| value.is_some_and(|it| it.as_bytes().starts_with(start.as_bytes()));
+    begins(head.headers.get(USER_AGENT), "Java/")
+        && begins(head.headers.get(CONTENT_TYPE), "application/vnd.schemaregistry")
+        && !head.headers.contains_key("confluent-accept-unknown-properties")
+        && !head.uri.query().unwrap_or_default().contains("normalize=")
+}
+
 /// Counts bytes, up to the limit of a response.
 struct Counter(usize);
 
@@ -98,6 +109,11 @@ fn small(answer: &Answer) -> Option<Vec<u8>> {
 
 /// Writes an answer. A large one is measured first, and waits for its share of the memory.
 pub(super) async fn success(answer: &Answer, share: &mut Share) -> Result<Reply, Refusal> {
+    if matches!(answer, Answer::Nothing) {
+        let mut reply = Reply::default();
+        *reply.status_mut() = StatusCode::NO_CONTENT;
+        return Ok(reply);
+    }
     if let Some(bytes) = small(answer) {
         return Ok(Reply::new(bytes.into()));
     }

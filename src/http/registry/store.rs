@@ -102,7 +102,7 @@ impl Store {
             match timeout_at(deadline, self.target(api)).await.ok().flatten() {
                 Some(Target::Absent) => return Ok(Arc::default()),
                 Some(Target::Ends(topic, end)) => match timeout(ROUND, self.reach(topic, end)).await {
-                    Ok(view) => return Ok(marks::with_floor(api, view)),
+                    Ok(view) => return Ok(view),
                     Err(_) => reason = "this node is still reading the schemas",
                 },
                 None => reason = "no leader has answered for 10 s, or the leader is not upgraded yet",
@@ -159,14 +159,6 @@ impl Store {
         records: &[Record],
         deadline: Instant,
     ) -> Result<Appended, Error> {
-        let level_deadline = deadline.min(Instant::now() + LEVEL_WITHIN);
-        while api.log.read(|machine| machine.feature_level() < FeatureLevel::ATOMIC) {
-            let level = FeatureLevel::ATOMIC;
-            if Instant::now() >= level_deadline {
-                return Err(unavailable(&format!("its writes need feature level {level}, so upgrade every node")));
-            }
-            sleep(PAUSE).await;
-        }
         check_writable(&api.log.read(Clone::clone))?;
         if view.topic.is_none() {
             return create(session).await.map(|()| Appended::TopicCreated);
@@ -215,6 +207,18 @@ impl Store {
             is_newer && shown.replace(Arc::new(view)).is_some()
         });
     }
+}
+
+/// Waits briefly for the feature level that a write needs.
+pub(super) async fn await_level(api: &Api, level: FeatureLevel, deadline: Instant) -> Result<(), Error> {
+    let deadline = deadline.min(Instant::now() + LEVEL_WITHIN);
+    while api.log.read(|machine| machine.feature_level() < level) {
+        if Instant::now() >= deadline {
+            return Err(unavailable(&format!("this write needs feature level {level}, so upgrade every node")));
+        }
+        sleep(PAUSE).await;
+    }
+    Ok(())
 }
 
 async fn ask(session: &mut Session) -> Option<Target> {

@@ -4,6 +4,8 @@
 //! ids up to a bound. The usual holder is the topic from its present log start. Its records tell which of those ids it
 //! has given, so its own mark counts only once it is deleted or trimmed. A mark's key has its bound, so racing nodes
 //! cannot lower one.
+//!
+//! A mark holds for all contexts, also those that only a lost cluster had. Only erased ids are marked by context.
 
 use super::{Configs, LEADER_DEFAULT};
 use crate::state::Machine;
@@ -14,8 +16,12 @@ use crate::types::acl::REGISTRY_TOPIC;
 
 /// Ids are marked in blocks of this size, so that few registrations need a second entry.
 const BLOCK: i64 = 1_000;
-/// The holder of ids whose records are gone.
+/// The holder of the ids that another cluster may have given.
 const GONE: &str = "gone";
+/// Followed by a context's qualifier, the holder of its ids whose records are deleted.
+const ERASED: &str = "erased";
+/// The most contexts whose erased ids one entry marks. The next entries mark the rest.
+const CONTEXTS_MAX: usize = 500;
 /// An id above this is marked as half of it. One import near the last id would otherwise leave none for ever.
 const BOUND_MAX: i64 = 2_000_000_000;
 /// A restore skips at least as many ids as a registry can hold.
@@ -35,18 +41,26 @@ fn holder(topic: &Topic) -> String {
     format!("{}-{}", topic.id, topic.partitions.first().map_or(0, |first| first.log_start_offset.0))
 }
 
+fn capped(bound: i64) -> i64 {
+    if bound > BOUND_MAX { BOUND_MAX / 2 } else { bound }
+}
+
 impl Configs {
-    fn marks(&self) -> impl Iterator<Item = (&str, i32)> {
-        self.values_below(&key("ids.")).into_iter().filter_map(|mark| {
-            let (holder, bound) = mark.split_once('.')?;
-            Some((holder, bound.parse().ok()?))
-        })
+    /// Returns the marks whose names begin with `start`.
+    fn marks(&self, start: &str) -> impl Iterator<Item = (&str, i32)> + use<'_> {
+        let start = key(&format!("ids.{start}"));
+        self.broker.range(start.clone()..).take_while(move |(name, _)| name.starts_with(&start)).filter_map(
+            |(_, mark)| {
+                let (holder, bound) = mark.rsplit_once('.')?;
+                Some((holder, bound.parse().ok()?))
+            },
+        )
     }
 
     /// Returns the changes that raise a holder's mark to `bound`.
     fn raise_mark(&self, holder: &str, bound: i64) -> Vec<ConfigChange> {
-        let bound = if bound > BOUND_MAX { BOUND_MAX / 2 } else { bound };
-        let own: Vec<i64> = self.marks().filter(|(of, _)| *of == holder).map(|(_, bound)| bound.into()).collect();
+        let bound = capped(bound);
+        let own: Vec<i64> = self.marks(&format!("{holder}.")).map(|(_, bound)| bound.into()).collect();
         if bound <= own.iter().copied().max().unwrap_or(0) {
             return Vec::new();
         }
@@ -54,29 +68,45 @@ impl Configs {
         lower.chain([change(&format!("ids.{holder}.{bound}"), Some(format!("{holder}.{bound}")))]).collect()
     }
 
-    /// Returns the highest schema id that the records of the registry's topic may not show.
+    /// Returns the highest schema id of all contexts that the records of the registry's topic may not show.
     pub(crate) fn schema_id_floor(&self, topic: &Topic) -> i32 {
         let own = holder(topic);
-        self.marks().filter(|(of, _)| *of != own).map(|(_, bound)| bound).max().unwrap_or(0)
+        self.marks("")
+            .filter(|(of, _)| *of != own && !of.starts_with(ERASED))
+            .map(|(_, bound)| bound)
+            .max()
+            .unwrap_or(0)
     }
 
-    /// Returns the changes that mark the ids up to `last_id`, and those up to `erased_id` as having lost their records.
-    pub(crate) fn mark_schema_ids(&self, topic: &Topic, last_id: i32, erased_id: Option<i32>) -> Vec<ConfigChange> {
-        let mut changes = self.raise_mark(&holder(topic), (i64::from(last_id) + BLOCK - 1) / BLOCK * BLOCK);
-        changes.extend(self.raise_mark(GONE, erased_id.unwrap_or(0).into()));
+    /// Returns the highest erased id of the context with this qualifier.
+    pub(crate) fn erased_schema_id(&self, qualifier: &str) -> i32 {
+        self.marks(&format!("{ERASED}{qualifier}.")).map(|(_, bound)| bound).max().unwrap_or(0)
+    }
+
+    /// Returns the changes that mark the ids up to each context's last, and those that have lost their records.
+    pub(crate) fn mark_schema_ids<'a>(
+        &self,
+        topic: &Topic,
+        last_ids: impl IntoIterator<Item = i32>,
+        erased_ids: impl IntoIterator<Item = (&'a str, i32)>,
+    ) -> Vec<ConfigChange> {
+        let bound = last_ids.into_iter().map(|id| capped((i64::from(id) + BLOCK - 1) / BLOCK * BLOCK)).max();
+        let mut changes = self.raise_mark(&holder(topic), bound.unwrap_or(0));
+        let erased =
+            erased_ids.into_iter().map(|(qualifier, id)| self.raise_mark(&format!("{ERASED}{qualifier}"), id.into()));
+        changes.extend(erased.filter(|own| !own.is_empty()).take(CONTEXTS_MAX).flatten());
         changes
     }
 
     /// Returns the changes that skip the schema ids which another cluster may have given after this state.
     pub(crate) fn skip_schema_ids(&self, now_ms: i64) -> Vec<ConfigChange> {
-        let highest = i64::from(self.marks().map(|(_, bound)| bound).max().unwrap_or(0));
+        let highest = i64::from(self.marks("").map(|(_, bound)| bound).max().unwrap_or(0));
         self.raise_mark(GONE, (highest + RESTORE_STEP).max(now_ms / 1_000 - RESTORE_EPOCH_SECONDS))
     }
 
     /// Returns whether the built-in registry has served schemas from this topic.
     pub(crate) fn has_served(&self, topic: &Topic) -> bool {
-        let id = topic.id.to_string();
-        self.marks().any(|(holder, _)| holder.starts_with(&id))
+        self.marks(&topic.id.to_string()).next().is_some()
     }
 
     /// Returns whether the built-in registry is this topic's only writer.
@@ -134,10 +164,11 @@ mod tests {
     fn a_late_mark_lowers_no_floor_and_a_later_restore_skips_further() {
         let mut machine = Machine::default();
         let [old, new] = [1, 2].map(|id| Topic { id: TopicId([id; 16]), ..machine.topic_with([].into()) });
-        for changes in [1_001, 7].map(|id| machine.configs.mark_schema_ids(&old, id, Some(5))) {
+        for changes in [1_001, 7].map(|id| machine.configs.mark_schema_ids(&old, [3, id], [("", 5), (":.a.b:", 3)])) {
             machine.apply_alter_configs(&changes, &mut Effects::default());
         }
-        assert_eq!([&old, &new].map(|topic| machine.configs.schema_id_floor(topic)), [5, 2_000]);
+        assert_eq!([&old, &new].map(|topic| machine.configs.schema_id_floor(topic)), [0, 2_000]);
+        assert_eq!(["", ":.a.b:", ":.a:"].map(|context| machine.configs.erased_schema_id(context)), [5, 3, 0]);
         assert_eq!(machine.configs.iter().count(), 0);
         for (seconds, floor) in [(0, 102_000), (900_000, 900_000), (900_060, 900_060)] {
             let changes = machine.configs.skip_schema_ids((RESTORE_EPOCH_SECONDS + seconds) * 1_000);

@@ -159,10 +159,10 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
         ));
     };
     let prepare = |source: &mut Data| {
-        for (subject, seq) in [("good", 0), ("outrun", 0), (":.eu:users-value", 2), (":.eu:erased", 3)] {
+        for (subject, seq) in [("good", 0), ("outrun", 0), (":*:users-value", 2), (":*:erased", 3)] {
             write(source, subject, seq, Some(&registry::schema("a")));
         }
-        write(source, ":.eu:erased", 3, None);
+        write(source, ":*:erased", 3, None);
         write(source, "broken", 5, Some("{"));
         for (subject, schema) in [("good-again", format!(" {}", registry::schema("a"))), ("rival", r#""long""#.into())]
         {
@@ -170,12 +170,14 @@ fn schemas_that_the_registry_skips_or_cannot_parse_are_named_and_need_force() {
             let value = json!({ "subject": subject, "version": 1, "id": 1, "schema": schema }).to_string();
             source.log("_schemas", 0).push(&keyed(now_ms(), Compression::None, &[(Some(&key), Some(&value))]));
         }
+        write(source, ":.eu:broken", 8, Some("{"));
     };
     let Some(linked) = Linked::start(&[], prepare) else { return };
-    linked.await_status("blockers", ":.eu:users-value");
+    linked.await_status("blockers", ":*:users-value");
     let refusals = [linked.verify().unwrap_err(), linked.run("promote --timeout 8").unwrap_err()];
     for text in refusals.into_iter().chain(["status", "promote --force"].map(|words| linked.run(words).unwrap())) {
-        assert!(text.contains(":.eu:users-value") && text.contains(r#"cannot parse version 1 of "broken""#), "{text}");
+        assert!(text.contains(":*:users-value") && text.contains(r#"cannot parse version 1 of "broken""#), "{text}");
+        assert!(text.contains(r#"cannot parse version 1 of ":.eu:broken""#), "{text}");
         assert!(text.contains(r#""rival" at offset 7: another schema has the id 1"#), "{text}");
         assert!(!["good", "outrun", "erased"].iter().any(|subject| text.contains(subject)), "{text}");
     }

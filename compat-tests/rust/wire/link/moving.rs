@@ -130,3 +130,21 @@ fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_p
     );
     assert_eq!([registry::register(&http, "a", "a"), registry::register(&http, "c", "c")], [1, 8]);
 }
+
+#[test]
+fn contexts_are_verified_and_promoted_with_their_ids_and_guids() {
+    let [there, here] = [port(), port()];
+    let Some(source) = Broker::own(&[&registry::LISTENER.replace("{http}", &there)]) else { return };
+    assert_eq!(["a", ":.eu:a", ":.eu:erased"].map(|subject| registry::register(&there, subject, subject)), [1, 1, 2]);
+    registry::erase(&there, ":.eu:erased");
+    let linked_to = format!("katomic.link.bootstrap.servers={}", source.addr());
+    let node = Broker::start_with(&[&linked_to, &registry::LISTENER.replace("{http}", &here)]);
+    let verify = format!("verify --source {} --bootstrap {}", source.addr(), node.addr());
+    for words in [CREATE, "promote", &verify] {
+        command(node.admin().unwrap(), words).unwrap();
+    }
+    for line in ["GET /contexts", "GET /schemas?subjectPrefix=:*:"] {
+        assert_eq!(registry::decided(&here, line, &[], "").ok(), registry::decided(&there, line, &[], "").ok());
+    }
+    assert_eq!(["b", ":.eu:b", ":.us:b"].map(|subject| registry::register(&here, subject, "b")), [2, 3, 1]);
+}

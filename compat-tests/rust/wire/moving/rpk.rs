@@ -68,7 +68,7 @@ fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
     for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --dry", "profile edit a"] {
         rpk.fails(line, "is not supported by Katomic's rpk");
     }
-    rpk.fails("registry context list", "`context` is not supported");
+    rpk.fails("registry exporter list", "`exporter` is not supported");
     rpk.fails("topic consume a --use-schema-registry", "does not encode or decode");
     rpk.fails("topic list -X colour=red", "-X colour is not supported");
     rpk.fails("topic list -X tls.insecure_skip_verify=true", "insecure_skip_verify is not supported");

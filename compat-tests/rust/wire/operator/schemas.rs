@@ -10,11 +10,14 @@ use super::walk::{Cluster, NodeSettings};
 use crate::harness::port;
 use crate::registry::{decided, register, schema};
 
+/// The qualifiers of two contexts, which give the same ids to different schemas.
+const CONTEXTS: [&str; 2] = ["", ":.walk:"];
+
 /// What the registry must have.
 pub struct Schemas {
     /// The listener of each machine.
     addresses: Vec<String>,
-    /// The subject of each id. Its schema is marked with the id.
+    /// The subject of each id. Its schema is marked with the context and the id.
     kept: BTreeMap<u64, String>,
     last_id: u64,
     /// The cluster was restored after the last write, so it skips ids.
@@ -44,25 +47,35 @@ impl Schemas {
     pub fn write(&mut self, node: usize) {
         let (address, kept) = (&self.addresses[node], format!("of-node-{node}"));
         if std::mem::take(&mut self.is_restored) {
-            let id = register(address, "erased", "restored");
-            assert!(id > self.last_id + 100_000, "the old cluster may have given the id {id}");
+            let [id, other] = CONTEXTS.map(|context| register(address, &format!("{context}erased"), "restored"));
+            assert!(id == other && id > self.last_id + 100_000, "the old cluster may have given the id {id}");
             self.last_id = id;
         }
         for subject in [&*kept, "erased"] {
             self.last_id += 1;
-            assert_eq!(register(address, subject, self.last_id), self.last_id, "the next id at node {node}");
+            for context in CONTEXTS {
+                let id = register(address, &format!("{context}{subject}"), format!("{context}{}", self.last_id));
+                assert_eq!(id, self.last_id, "the next id of {context}{subject} at node {node}");
+            }
         }
-        crate::registry::erase(address, "erased");
+        CONTEXTS.iter().for_each(|context| crate::registry::erase(address, &format!("{context}erased")));
         self.kept.insert(self.last_id - 1, kept);
     }
 
     pub fn check(&self, node: usize) {
-        let all = decided(&self.addresses[node], "GET /schemas?deleted=true", &[], "").ok();
-        let one = |version: &Value| {
-            assert_eq!(version["schema"], schema(&version["id"]));
-            (version["id"].as_u64().unwrap(), version["subject"].as_str().unwrap().to_owned())
-        };
-        assert_eq!(all.as_array().unwrap().iter().map(one).collect::<BTreeMap<_, _>>(), self.kept, "at node {node}");
+        for context in CONTEXTS {
+            let line = format!("GET /schemas?deleted=true&subjectPrefix={context}");
+            let all = decided(&self.addresses[node], &line, &[], "").ok();
+            let one = |version: &Value| {
+                assert_eq!(version["schema"], schema(format!("{context}{}", version["id"])));
+                (version["id"].as_u64().unwrap(), version["subject"].as_str().unwrap()[context.len()..].to_owned())
+            };
+            assert_eq!(
+                all.as_array().unwrap().iter().map(one).collect::<BTreeMap<_, _>>(),
+                self.kept,
+                "at node {node}"
+            );
+        }
     }
 }
 
@@ -85,6 +98,7 @@ fn a_restore_keeps_every_schema_id_and_skips_those_that_the_old_cluster_may_have
     site.start(0, BOTH, &[0]);
     site.use_registry(&[0], true);
     assert_eq!(site.schemas.as_ref().unwrap().kept.len(), 7);
+    assert!(register(&site.schemas.as_ref().unwrap().addresses[0], ":.lost:s", 0) > 100_000);
 }
 
 #[test]

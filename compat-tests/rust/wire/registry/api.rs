@@ -68,3 +68,19 @@ fn media_types_are_negotiated_and_a_web_page_cannot_write() {
         assert!(reply.ok()["id"] == 1 && reply.head.contains(&format!("content-type: {answered}")), "{reply:?}");
     }
 }
+
+#[test]
+fn old_java_clients_get_only_the_fields_that_they_know() {
+    let Some(node) = Registry::start(&[]) else { return };
+    let java = ["User-Agent: Java/17.0.15", "Confluent-Accept-Unknown-Properties: true"];
+    for (line, headers, fields) in [
+        ("POST /subjects/s/versions", &java[..1], "id"),
+        ("POST /subjects/s?deleted=false", &java[..1], "id schema subject version"),
+        ("GET /schemas/ids/1", &java[..1], "schema"),
+        ("GET /schemas/ids/1", &java[..], "guid schema schemaType"),
+        ("POST /subjects/s/versions?normalize=false", &java[..1], "guid id schema schemaType subject version"),
+    ] {
+        let found = decided(&node.http, line, headers, &body(1)).ok();
+        assert_eq!(found.as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" "), fields, "{line}");
+    }
+}

@@ -98,7 +98,10 @@ fn a_node_without_a_leader_serves_known_ids_and_reports_unknown_ones_as_unavaila
     (1..=3).filter(|node| *node != follower).for_each(|node| cluster.kill(node));
     let unknown = send(&http, "GET /schemas/ids/2", &[], "").unwrap();
     assert!((unknown.status, unknown.code()) == (503, UNAVAILABLE) && unknown.head.contains("retry-after"));
-    assert_eq!(send(&http, "GET /schemas/ids/1", &[], "").unwrap().ok()["schema"], schema(1));
+    let guid = send(&http, "GET /schemas/ids/1", &[], "").unwrap().ok()["guid"].take();
+    for path in ["ids/1", "ids/1?subject=s", "ids/1?subject=other", &format!("guids/{}", guid.as_str().unwrap())] {
+        assert_eq!(send(&http, &format!("GET /schemas/{path}"), &[], "").unwrap().ok()["schema"], schema(1));
+    }
 }
 
 #[test]

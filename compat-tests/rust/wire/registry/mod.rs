@@ -4,12 +4,14 @@
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
 mod api;
+mod contexts;
 mod failover;
 #[path = "../../../../src/testing/golden.rs"]
 mod golden;
 mod limits;
 mod listeners;
 mod maps;
+mod moved;
 mod protection;
 mod topic;
 

@@ -78,6 +78,39 @@ fn with_authorization_the_acls_of_a_subjects_topic_decide_and_lists_are_filtered
 }
 
 #[test]
+fn a_topics_acls_hold_in_every_context_and_under_every_spelling() {
+    let node = Secured::start(&[LISTENER, "katomic.registry.authorization=true"]);
+    let by = |user, line: &str, body: &str| ask(&node.nodes[0].http, user, line, body);
+    node.run("user create ann; acl create --allow-principal ann --operation all --topic *");
+    node.run("acl create --deny-principal ann --operation all --topic secret");
+    node.run("user create bob; acl create --allow-principal bob --operation write --topic t");
+    let guid = by("admin", "POST /subjects/:.eu:secret-value/versions", &body(1)).ok()["guid"].take();
+    for base in ["", "/contexts/us"] {
+        assert_eq!(by("bob", &format!("POST {base}/subjects/t-value/versions"), &body(2)).ok()["id"], 1);
+    }
+    let user = json!({ "schema": "[\"R\"]", "references": [{ "name": "R", "subject": "secret-value", "version": 1 }] });
+    for (line, body) in [
+        ("POST /subjects/:.new:secret-value/versions", &*body(3)),
+        ("POST /subjects/%3A.%3Asecret-key/versions", &body(3)),
+        ("POST /contexts/eu/subjects/t-value/versions", &user.to_string()),
+        ("GET /contexts/us/subjects/:.eu:secret-value/versions/1", ""),
+        ("GET /contexts/:.eu:/schemas/ids/1", ""),
+        ("GET /schemas/ids/1?subject=secret-value", ""),
+        ("GET /schemas/ids/1/versions?subject=:.eu:t-value", ""),
+        (&format!("GET /schemas/guids/{}", guid.as_str().unwrap()), ""),
+        (&format!("GET /schemas/guids/{}/ids", guid.as_str().unwrap()), ""),
+        ("PUT /config/:.eu", LEVEL),
+        ("PUT /contexts/eu/config", LEVEL),
+        ("PUT /mode/:.__GLOBAL:", MODE),
+        ("DELETE /contexts/.eu", ""),
+    ] {
+        assert_eq!(["ann", "bob"].map(|user| by(user, line, body).code()), [FORBIDDEN; 2], "{line}");
+    }
+    assert_eq!(by("ann", "GET /subjects", "").ok(), json!([":.us:t-value", "t-value"]));
+    assert_eq!(by("bob", "GET /contexts", "").ok(), json!([".", ".us"]));
+}
+
+#[test]
 fn write_on_all_topics_changes_no_schema_even_in_the_group_of_a_registry() {
     let node = Secured::start(&[LISTENER, "katomic.registry.authorization=true"]);
     node.run("user create ann; acl create --allow-principal ann --operation read,write --topic * --group *");

@@ -1,5 +1,6 @@
-//! `rpk registry`: the subjects, schemas, compatibility levels and modes of a schema registry.
+//! `rpk registry`: the contexts, subjects, schemas, compatibility levels and modes of a schema registry.
 
+mod context;
 mod schema;
 mod source;
 
@@ -10,8 +11,9 @@ use super::Flags;
 use super::admin::{Admin, escaped};
 use super::print::{Format, Reply, table};
 use crate::cli::output::distinct;
+pub(super) use context::Context;
 
-/// How a table names the level or mode of the whole registry.
+/// How a table names the level or mode of the whole context.
 const GLOBAL: &str = "{GLOBAL}";
 
 #[derive(Subcommand)]
@@ -28,6 +30,9 @@ pub(super) enum Command {
     /// Shows and sets whether schemas can be registered or imported.
     #[command(subcommand)]
     Mode(Mode),
+    /// Lists and deletes contexts, which have their own subjects and ids.
+    #[command(subcommand)]
+    Context(context::Command),
 }
 
 #[derive(Subcommand)]
@@ -52,10 +57,10 @@ pub(super) enum Subject {
 
 #[derive(Args)]
 pub(super) struct Scope {
-    /// The subjects [default: the whole registry]
+    /// The subjects [default: the whole context]
     #[arg(value_parser = subject_name)]
     subjects: Vec<String>,
-    /// The whole registry as well as the subjects.
+    /// The whole context as well as the subjects.
     #[arg(long)]
     global: bool,
 }
@@ -102,17 +107,14 @@ fn subject_name(typed: &str) -> Result<String, &'static str> {
     if typed.is_empty() { Err("a subject cannot be empty") } else { Ok(typed.to_owned()) }
 }
 
-fn subject_path(subject: &str) -> String {
-    format!("/subjects/{}", escaped(subject))
-}
-
-pub(super) fn run(flags: &Flags, format: Format, command: Command) -> Result<Reply, String> {
+pub(super) fn run(flags: &Flags, format: Format, context: &Context, command: Command) -> Result<Reply, String> {
     const EFFECTIVE: &str = "?defaultToGlobal=true";
     let registry = Admin::of_registry(flags)?;
     let (route, column) = if matches!(command, Command::Mode(_)) { ("/mode", "mode") } else { ("/config", "level") };
     let (scope, method, query, body) = match command {
-        Command::Subject(command) => return subjects(&registry, format, command),
-        Command::Schema(command) => return schema::run(&registry, format, command),
+        Command::Subject(command) => return subjects(&registry, format, context, command),
+        Command::Context(command) => return context::run(&registry, format, command),
+        Command::Schema(command) => return schema::run(&registry, format, context, command),
         Command::CompatibilityLevel(Level::Get(scope)) | Command::Mode(Mode::Get(scope)) => {
             (scope, "GET", EFFECTIVE, None)
         }
@@ -124,8 +126,9 @@ pub(super) fn run(flags: &Flags, format: Format, command: Command) -> Result<Rep
         }
         Command::Mode(Mode::Reset { subjects }) => (Scope { subjects, global: false }, "DELETE", "", None),
     };
-    let global = (scope.global || scope.subjects.is_empty()).then(|| (GLOBAL, route.to_owned()));
-    let named = distinct(&scope.subjects).map(|name| (name.as_str(), format!("{route}/{}", escaped(name))));
+    let path = |name: &str| format!("{route}/{}", escaped(&context.qualified(name))).trim_end_matches('/').to_owned();
+    let global = (scope.global || scope.subjects.is_empty()).then(|| (GLOBAL, path("")));
+    let named = distinct(&scope.subjects).map(|name| (name.as_str(), path(name)));
     let rows = global.into_iter().chain(named).map(|(subject, path)| {
         let value = |found: Value| {
             ["mode", "compatibilityLevel", "compatibility"].iter().find_map(|field| found.get(field).cloned()).into()
@@ -135,14 +138,15 @@ pub(super) fn run(flags: &Flags, format: Format, command: Command) -> Result<Rep
     Ok(report(format, &["subject", column, "error"], rows.collect()))
 }
 
-fn subjects(registry: &Admin, format: Format, command: Subject) -> Result<Reply, String> {
+fn subjects(registry: &Admin, format: Format, context: &Context, command: Subject) -> Result<Reply, String> {
     match command {
         Subject::List { deleted } => {
-            let names = registry.list(&format!("/subjects?deleted={deleted}"))?;
+            let names = context.subjects(registry, deleted)?;
             Ok(format.choose(table("", names.iter().map(|name| json!([name]))), &names.into()).into())
         }
         Subject::Delete { subjects, permanent } => {
-            let one = |name: &String| row(name, "versions_deleted", delete(registry, &subject_path(name), permanent));
+            let one =
+                |name: &String| row(name, "versions_deleted", delete(registry, &context.subject_path(name), permanent));
             Ok(report(format, &["subject", "versions_deleted", "error"], distinct(&subjects).map(one).collect()))
         }
     }

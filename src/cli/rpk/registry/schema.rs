@@ -3,9 +3,10 @@
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Map, Value, json};
 
+use super::context::{Context, qualifier_of};
 use super::source::{Source, properties};
-use super::{delete, report, subject_name, subject_path};
-use crate::cli::rpk::admin::Admin;
+use super::{delete, report, subject_name};
+use crate::cli::rpk::admin::{Admin, escaped};
 use crate::cli::rpk::print::{Format, Reply, plain, table};
 
 const COLUMNS: [&str; 4] = ["subject", "version", "id", "type"];
@@ -112,23 +113,27 @@ fn version(typed: &str) -> Result<String, &'static str> {
     }
 }
 
-fn version_path(subject: &str, version: impl std::fmt::Display) -> String {
-    format!("{}/versions/{version}", subject_path(subject))
+fn version_path(context: &Context, subject: &str, version: impl std::fmt::Display) -> String {
+    format!("{}/versions/{version}", context.subject_path(subject))
 }
 
 /// Returns the [`COLUMNS`] of one of the registry's versions.
-fn summary(found: &Value) -> Value {
+fn summary(context: &Context, found: &Value) -> Value {
     let kind = found["schemaType"].as_str().unwrap_or("AVRO");
-    json!({ "subject": found["subject"], "version": found["version"], "id": found["id"], "type": kind })
+    let subject = found["subject"].as_str().map(|subject| context.shown(subject));
+    json!({ "subject": subject, "version": found["version"], "id": found["id"], "type": kind })
 }
 
-pub(super) fn run(registry: &Admin, format: Format, command: Command) -> Result<Reply, String> {
+pub(super) fn run(registry: &Admin, format: Format, context: &Context, command: Command) -> Result<Reply, String> {
     match command {
-        Command::Create(args) => Ok(report(format, &COLUMNS, summary(&create(registry, args)?))),
-        Command::Get(args) => get(registry, format, &args),
-        Command::List { subjects, deleted } => list(registry, format, subjects, deleted),
+        Command::Create(args) => Ok(report(format, &COLUMNS, summary(context, &create(registry, context, args)?))),
+        Command::Get(args) => get(registry, format, context, &args),
+        Command::List { subjects, deleted } => list(registry, format, context, subjects, deleted),
         Command::CheckCompatibility { version, source } => {
-            let path = format!("/compatibility{}?verbose=true", version_path(&version.subject, version.schema_version));
+            let path = format!(
+                "/compatibility{}?verbose=true",
+                version_path(context, &version.subject, version.schema_version)
+            );
             let verdict = registry.request("POST", &path, Some(&source.body()?))?;
             let is_compatible = verdict["is_compatible"] == true;
             let mut text = format!("Schema is {}compatible.\n", if is_compatible { "" } else { "not " });
@@ -136,17 +141,14 @@ pub(super) fn run(registry: &Admin, format: Format, command: Command) -> Result<
             Ok(format.choose(text, &json!({ "compatible": is_compatible })).into())
         }
         Command::References { version, deleted } => {
-            let (path, mut rows) = (version_path(&version.subject, version.schema_version), Vec::new());
-            for id in registry.list(&format!("{path}/referencedby?deleted={deleted}"))? {
-                rows.extend(with_id(registry, &id, deleted)?.1);
-            }
-            Ok(report(format, &COLUMNS, rows.into()))
+            Ok(report(format, &COLUMNS, referrers(registry, context, &version, deleted)?.into()))
         }
         Command::Delete { version: Version { subject, schema_version }, permanent } => {
-            let mut path = version_path(&subject, &schema_version);
+            let mut path = version_path(context, &subject, &schema_version);
             // A second request for the latest would delete another version.
             if schema_version == LATEST {
-                path = version_path(&subject, &registry.get(&format!("{path}?deleted={permanent}"))?["version"]);
+                path =
+                    version_path(context, &subject, &registry.get(&format!("{path}?deleted={permanent}"))?["version"]);
             }
             delete(registry, &path, permanent)?;
             let text = format!("Successfully deleted schema. Subject: {subject:?}, version: {schema_version:?}\n");
@@ -155,8 +157,8 @@ pub(super) fn run(registry: &Admin, format: Format, command: Command) -> Result<
     }
 }
 
-fn create(registry: &Admin, args: Create) -> Result<Value, String> {
-    let (path, mut body) = (subject_path(&args.subject), args.source.body()?);
+fn create(registry: &Admin, context: &Context, args: Create) -> Result<Value, String> {
+    let (path, mut body) = (context.subject_path(&args.subject), args.source.body()?);
     for (field, number) in [("id", args.id), ("version", args.schema_version)] {
         if let Some(number) = number {
             body[field] = number.into();
@@ -170,28 +172,66 @@ fn create(registry: &Admin, args: Create) -> Result<Value, String> {
     if created.get("subject").is_some() { Ok(created) } else { registry.request("POST", &path, Some(&body)) }
 }
 
-/// Returns the schema with an id, and the summary of each version that has it.
-fn with_id(registry: &Admin, id: &Value, deleted: bool) -> Result<(Value, Vec<Value>), String> {
-    let schema = registry.get(&format!("/schemas/ids/{id}"))?;
-    let versions = registry.list(&format!("/schemas/ids/{id}/versions?deleted={deleted}"))?;
+/// Returns the versions that reference one. The registry lists their ids without contexts, so each context is asked.
+fn referrers(registry: &Admin, context: &Context, of: &Version, deleted: bool) -> Result<Vec<Value>, String> {
+    let path = version_path(context, &of.subject, &of.schema_version);
+    let ids = registry.list(&format!("{path}/referencedby?deleted={deleted}"))?;
+    let (names, mut rows) = (registry.list("/contexts").unwrap_or_default(), Vec::new());
+    if names.len() <= 1 {
+        for id in &ids {
+            rows.extend(with_id(registry, context, ("", id), deleted)?.1);
+        }
+        return Ok(rows);
+    }
+    let target = registry
+        .get(&format!("{path}?deleted={deleted}"))
+        .or_else(|_| registry.get(&format!("{path}?deleted=true")))?;
+    let is_target = |reference: &Value| {
+        target["subject"] == plain(&reference["subject"]).trim_start_matches(":.:")
+            && target["version"] == reference["version"]
+    };
+    for qualifier in names.iter().map(|name| format!(":{}:", plain(name))) {
+        for id in &ids {
+            let path = format!("/schemas/ids/{id}?referenceFormat=qualified&subject={}", escaped(&qualifier));
+            let schema = registry.exchange("GET", &path, None)?.unwrap_or_default();
+            if schema["references"].as_array().into_iter().flatten().any(is_target) {
+                rows.extend(with_id(registry, context, (&qualifier, id), deleted)?.1);
+            }
+        }
+    }
+    Ok(rows)
+}
+
+/// Returns the schema with an id in the context of a qualifier, and the summary of each version that has it.
+fn with_id(
+    registry: &Admin,
+    context: &Context,
+    (qualifier, id): (&str, &Value),
+    deleted: bool,
+) -> Result<(Value, Vec<Value>), String> {
+    let subject = if qualifier.is_empty() { String::new() } else { format!("&subject={}", escaped(qualifier)) };
+    let schema = registry.get(&format!("/schemas/ids/{id}?deleted={deleted}{subject}"))?;
+    let versions = registry.list(&format!("/schemas/ids/{id}/versions?deleted={deleted}{subject}"))?;
     let kind = &schema["schemaType"];
     let row = |it: &Value| json!({ "subject": it["subject"], "version": it["version"], "id": id, "schemaType": kind });
-    let rows = versions.iter().map(|version| summary(&row(version))).collect();
+    let rows = versions.iter().map(|version| summary(context, &row(version))).collect();
     Ok((schema, rows))
 }
 
-fn get(registry: &Admin, format: Format, args: &Get) -> Result<Reply, String> {
+fn get(registry: &Admin, format: Format, context: &Context, args: &Get) -> Result<Reply, String> {
     let (subject, query) = (args.subject.as_deref().unwrap_or_default(), format!("?deleted={}", args.deleted));
-    let single = |found: Value| (found.clone(), vec![summary(&found)]);
+    let single = |found: Value| (found.clone(), vec![summary(context, &found)]);
     let (schema, mut rows) = match (args.id, &args.schema_version) {
-        (Some(id), _) => with_id(registry, &id.into(), args.deleted)?,
-        (None, Some(version)) => single(registry.get(&(version_path(subject, version) + &query))?),
+        (Some(id), _) => {
+            with_id(registry, context, (qualifier_of(&context.qualified(subject)), &id.into()), args.deleted)?
+        }
+        (None, Some(version)) => single(registry.get(&(version_path(context, subject, version) + &query))?),
         (None, None) => {
-            single(registry.request("POST", &(subject_path(subject) + &query), Some(&args.source.body()?))?)
+            single(registry.request("POST", &(context.subject_path(subject) + &query), Some(&args.source.body()?))?)
         }
     };
     if let Some(id) = args.id.filter(|_| args.subject.is_some()) {
-        rows.retain(|row| row["subject"] == subject);
+        rows.retain(|row| row["subject"] == context.shown(subject));
         if rows.is_empty() {
             return Err(format!("the subject {subject:?} has no version with the id {id}"));
         }
@@ -207,16 +247,25 @@ fn get(registry: &Admin, format: Format, args: &Get) -> Result<Reply, String> {
     Ok(report(format, &COLUMNS, rows.into()))
 }
 
-fn list(registry: &Admin, format: Format, mut subjects: Vec<String>, deleted: bool) -> Result<Reply, String> {
+fn list(
+    registry: &Admin,
+    format: Format,
+    context: &Context,
+    mut subjects: Vec<String>,
+    deleted: bool,
+) -> Result<Reply, String> {
     let query = format!("?deleted={deleted}");
     if subjects.is_empty() {
-        subjects = registry.list(&format!("/subjects{query}"))?.iter().map(plain).collect();
+        subjects = context.subjects(registry, deleted)?;
     }
     subjects.sort();
     subjects.dedup();
     let versions = |subject: &str| -> Result<Vec<Value>, String> {
-        let numbers = registry.list(&format!("{}/versions{query}", subject_path(subject)))?;
-        numbers.iter().map(|number| Ok(summary(&registry.get(&(version_path(subject, number) + &query))?))).collect()
+        let numbers = registry.list(&format!("{}/versions{query}", context.subject_path(subject)))?;
+        numbers
+            .iter()
+            .map(|number| Ok(summary(context, &registry.get(&(version_path(context, subject, number) + &query))?)))
+            .collect()
     };
     let rows = |name: &String| versions(name).unwrap_or_else(|error| vec![json!({ "subject": name, "error": error })]);
     Ok(report(format, &[&COLUMNS[..], &["error"]].concat(), subjects.iter().flat_map(rows).collect()))

@@ -45,9 +45,7 @@ impl Source {
 fn references(given: &str) -> Result<Vec<Value>, String> {
     let path = Path::new(given);
     if given.is_empty() || given.contains(':') && !path.exists() {
-        // A name may be a URL, so the colons count from the end.
-        let item = |item: &str| reference(item.trim().rsplitn(3, ':').collect::<Vec<_>>().into_iter().rev());
-        return given.split_terminator(',').map(item).collect();
+        return given.split_terminator(',').map(|item| reference(parts(item.trim()).into_iter())).collect();
     }
     let text = read(path)?;
     if !file::has_extension(path, &["json", "yaml", "yml"]) {
@@ -58,6 +56,13 @@ fn references(given: &str) -> Result<Vec<Value>, String> {
     };
     let item = |item: &Value| reference(["name", "subject", "version"].iter().filter_map(|it| item.get(it)).map(plain));
     items.iter().map(item).collect()
+}
+
+/// Splits NAME:SUBJECT:VERSION. A name may be a URL, so the colons count from the end, and a subject may be qualified.
+fn parts(item: &str) -> Vec<&str> {
+    let Some((rest, version)) = item.rsplit_once(':') else { return vec![item] };
+    let colon = rest.find("::.").or(rest.rfind(':'));
+    colon.map_or(vec![rest, version], |at| vec![&rest[..at], &rest[at + 1..], version])
 }
 
 fn reference(parts: impl Iterator<Item = impl Into<String>>) -> Result<Value, String> {

@@ -76,3 +76,28 @@ fn levels_and_modes_are_set_through_a_profile_and_an_import_keeps_its_id() {
     rpk.fails("registry mode set --mode IMPORT", "force");
     rpk.shows(&format!("registry mode set --mode IMPORT --force -X registry.hosts={address}"), "{GLOBAL} IMPORT");
 }
+
+#[test]
+fn a_context_is_chosen_by_the_flag_or_the_subject_and_is_listed_and_deleted() {
+    let Some((rpk, _broker)) = with_registry() else { return };
+    rpk.write("user.avsc", r#"["R"]"#);
+    for (words, shown) in [
+        ("--schema-context .eu schema create s --schema one.avsc", "\ns 1 1 AVRO\n"),
+        ("schema create u --schema user.avsc --references R::.eu:s:1", "\nu 1 1 AVRO\n"),
+        ("schema references :.eu:s --schema-version 1", "TYPE\nu 1 1 AVRO\n"),
+        ("schema get :.eu:s --id 1", "TYPE\n:.eu:s 1 1 AVRO\n"),
+        ("schema get --id 1 --schema-context eu --skip-context-check", "TYPE\ns 1 1 AVRO\n"),
+        ("schema list --schema-context .eu", "ERROR\ns 1 1 AVRO\n"),
+        ("subject list", ":.eu:s\nu\n"),
+        ("compatibility-level set --level full --schema-context .eu", "{GLOBAL} FULL\n"),
+        ("context list", "CONTEXT MODE COMPATIBILITY\n. READWRITE BACKWARD\n.eu READWRITE FULL\n"),
+    ] {
+        let text = rpk.ok(&format!("registry {words}"));
+        assert!(text.ends_with(shown), "{words}: {text}");
+    }
+    rpk.fails("registry subject delete u --schema-context ''", "such as .staging");
+    rpk.fails("registry context delete .eu --no-confirm", "not empty");
+    rpk.ok("registry subject delete :.:u s --permanent --schema-context .eu");
+    rpk.shows("registry context delete .eu --no-confirm", "Successfully deleted");
+    rpk.fails("registry context delete .eu --no-confirm", "no context");
+}

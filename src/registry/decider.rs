@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use super::answer::Answer;
 use super::error::{Code, Error};
+use super::names::{as_subject, listed, split};
 use super::records::Record;
 use super::request::{Options, Selector};
 use super::values::{Mode, Name, Scope, Version};
 use super::view::{BYTES_MAX, ITEMS_MAX, View};
+use crate::schemas::Checks;
 use crate::types::acl::Operation;
 
 /// What a request's client may do.
@@ -42,23 +44,30 @@ impl From<Answer> for Plan {
     }
 }
 
-pub(crate) struct Context<'a> {
+pub(crate) struct Decider<'a> {
     pub view: &'a View,
     pub rights: &'a dyn Rights,
     pub options: &'a Options,
+    /// The highest id of the changed context that the records may not show.
+    pub id_floor: i32,
 }
 
-/// Returns the topic whose ACLs decide about a subject.
-fn topic_of(subject: &str) -> &str {
+/// Returns the topic whose ACLs decide about a subject. It is the same in every context.
+fn topic_of(name: &str) -> &str {
+    let subject = split(name).1;
     subject.strip_suffix("-value").or(subject.strip_suffix("-key")).unwrap_or(subject)
 }
 
 /// Names a scope at the start of a message.
 pub(super) fn titled(scope: &Scope) -> String {
-    scope.as_ref().map_or("The registry".to_owned(), |subject| format!("Subject '{subject}'"))
+    match as_subject(scope) {
+        Some(subject) => format!("Subject '{subject}'"),
+        None if scope.is_none() => "The registry".to_owned(),
+        None => format!("Context '{}'", listed(scope)),
+    }
 }
 
-impl<'a> Context<'a> {
+impl<'a> Decider<'a> {
     pub(super) fn need(&self, operation: Operation, subject: Option<&Name>) -> Result<(), Error> {
         let topic = subject.map(|subject| topic_of(subject));
         if self.rights.allows(operation, topic) {
@@ -84,12 +93,17 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// Returns how much of a subject's new schemas is checked.
+    pub(super) fn checks(&self, subject: &Name) -> Checks {
+        if self.view.config(&Some(subject.clone())).validate == Some(false) { Checks::Lenient } else { Checks::Strict }
+    }
+
     /// Fails unless one more item of this size fits.
     pub(super) fn need_room(&self, bytes: usize) -> Result<(), Error> {
         if self.view.items() < ITEMS_MAX && self.view.bytes() + bytes <= BYTES_MAX && !self.view.is_incomplete {
             return Ok(());
         }
-        let limits = format!("{ITEMS_MAX} versions, levels and modes, and {} MiB", BYTES_MAX >> 20);
+        let limits = format!("{ITEMS_MAX} versions, levels, modes and contexts, and {} MiB", BYTES_MAX >> 20);
         Err(Code::TooLarge.with(format!("The registry is full: it holds {limits}. Delete some permanently.")))
     }
 
