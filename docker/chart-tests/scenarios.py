@@ -157,7 +157,8 @@ def logins_without_tls(centre: Datacentre) -> None:
     with it.writing():
         it.lose_volume(0)
         it.replace(0, node=0)
-    it.upgrade("--reset-values")
+    off = "listener.security.protocol.map=PLAINTEXT", "authorizer.class.name=", "katomic.admin.require.auth=false"
+    it.upgrade("--reset-values", *(f"settings.{setting}" for setting in off))
     it.security = []
     it.check_records("orders-0")
 

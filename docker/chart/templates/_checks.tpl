@@ -118,12 +118,15 @@
     "(node|broker).id|seed_servers|controller.quorum.(voters|bootstrap.servers)" "replicas"
     "(advertised.)?(listeners|kafka_api)" "external"
     "katomic.(registry|http.proxy).addr" "schemaRegistry and httpProxy"
-    "listener.security.protocol.map|enable_sasl|superusers|katomic.rpc.tls" "tls and auth"
+    "enable_sasl|superusers|katomic.rpc.tls" "tls and auth"
     "(listener.name.admin.)?ssl.client.auth" "tls.requireClientCertificate"
   }}
-  {{- range $name, $_ := include "katomic.givenSettings" . | fromYaml }}
+  {{- range $name, $value := include "katomic.givenSettings" . | fromYaml }}
     {{- if hasKey $own $name }}
       settings cannot have {{ $name }}, which other values set to {{ get $own $name }}
+    {{- else if and (eq $name "listener.security.protocol.map") (ne $value "PLAINTEXT") }}
+      {{- /* A node may ask for PLAINTEXT before it drops its logins. */}}
+      settings cannot have {{ $name }}: use tls and auth
     {{- end }}
     {{- range $names, $values := $instead }}
       {{- if regexMatch (printf "^(redpanda.)?(%s)$" $names) $name }}
