@@ -6,7 +6,7 @@ from random import Random
 from typing import Any
 
 SCALARS = {"int32": -7, "uint64": 2**63, "sint64": -250, "bool": True, "string": "größer", "double": 0.5}
-NOTES = """message Note { LABEL string text = 1; repeated int32 marks = 2; }
+NOTES = """message Note { LABEL string text = 1; repeated string marks = 2; }
 extend google.protobuf.FieldOptions { LABEL Note note = 50001; }
 extend google.protobuf.MessageOptions { LABEL Note about = 50002; }
 """
@@ -33,13 +33,16 @@ class File:
         options = [
             ("deprecated = true", "deprecated = true"),
             (f'({name}).text = "t"', f'{stored} = {{\n text: "t"\n}}'),
-            (f"({name}) = {{ marks: [1, 2] }}", f"{stored} = {{\n marks: 1\n marks: 2\n}}"),
+            (f'({name}) = {{ marks: ["a", "b"] }}', f'{stored} = {{\n marks: "a"\n marks: "b"\n}}'),
         ]
         return self.random.choice(options)
 
     def field(self, frame: str, value: dict[str, Any], wrap: Callable[[Any], Any] = lambda it: it) -> Spellings:
         """Returns a field whose type stands in `frame`, and sets it in `value`."""
         named = {f".{name}": it for name, it in [(f"{self.package}.Color", "BLUE"), *self.values.items()][:3]}
+        if frame.startswith("map"):
+            # Java's release 5.5 looks for the type of a map's values by its short name.
+            named = {name: it for name, it in named.items() if name.count(".") == 2}
         (kind, sample), number = self.random.choice(list((SCALARS | named).items())), next(self.serial)
         value[f"f_{number}"] = wrap(sample)
         # The numbers are out of order.

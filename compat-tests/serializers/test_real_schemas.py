@@ -104,6 +104,13 @@ def message_of(descriptor, name, value):
     return json_format.ParseDict(value, message_factory.GetMessageClass(descriptor.pool.FindMessageTypeByName(name))())
 
 
+def without_extensions(descriptor):
+    """Java's release 5.5 would register descriptor.proto, with wrong ranges that overlap."""
+    file = descriptor_pb2.FileDescriptorProto.FromString(descriptor.serialized_pb)
+    del file.dependency[:], file.extension[:]
+    return file.SerializeToString()
+
+
 def id_of(record):
     return int.from_bytes(record[1:5])
 
@@ -127,6 +134,7 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
         topic, descriptor = file.package, descriptors[file]
         # Release 5.5 prints few options of a descriptor.
         is_whole = bool(size.jars) or not file.has_options
+        for_java = descriptor.serialized_pb if is_whole else without_extensions(descriptor)
         keeps_id = not (file.shifted and source.endswith("text"))
         if source in ("redpanda", "confluent-text"):
             assert registry.register(topic, file.text) == first_id, file.text
@@ -134,7 +142,7 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
         written = {name: registry.write(topic, message) for name, message in messages.items()}
         for name, message in messages.items():
             of_python = written[name]
-            of_java = java("write", topic, descriptor.serialized_pb, name, message.SerializeToString())
+            of_java = java("write", topic, for_java, name, message.SerializeToString())
             if is_whole or source != "confluent-descriptor":
                 assert (id_of(of_python) == first_id) == keeps_id, file.text
             # Java's text has the custom options that Confluent drops of Python's descriptor.
@@ -143,7 +151,7 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
             if source == "redpanda" and name in file.shifted:
                 # Redpanda's text has lost this message's indexes. The manual's remedy is a subject without that text.
                 of_python = registry.write(f"{topic}-new", message)
-                of_java = java("write", f"{topic}-new", descriptor.serialized_pb, name, message.SerializeToString())
+                of_java = java("write", f"{topic}-new", for_java, name, message.SerializeToString())
             for record in of_python, of_java:
                 read_name, fields = java("read", topic, record).decode().split("\n", 1)
                 assert read_name == name, file.text
