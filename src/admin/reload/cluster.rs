@@ -182,7 +182,7 @@ fn is_unchanged(given: &str, value: &Value, Present { configs, settings, .. }: &
     let (name, new) = names::renamed(BROKER_NAMES, given, &text(value));
     let is_as_started =
         settings.others.at_start.0.get(given).is_some_and(|old| old == value || text(old) == text(value));
-    let is_overridden = configs.get(&name).or(configs.get(&key(&name))).is_some();
+    let is_overridden = configs.get(&name).or(configs.get(&key(&name))).is_some_and(|stored| stored != new);
     !is_overridden && (is_as_started || cluster::has_value(settings, &name, &new))
 }
 

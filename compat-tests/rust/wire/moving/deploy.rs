@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::http::{asked, json_page, send};
+use crate::harness::http::{asked, has_status, json_page, send};
 use crate::harness::{Broker, Cluster, Katomic, Node, issue_certificates, katomic, port, until};
 use crate::settings::put;
 
@@ -178,6 +178,21 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
     }
     send(admin, "PUT /v1/features/license", &[], "hunter5").unwrap().ok();
     assert!(!broker.log().contains("hunter"));
+}
+
+#[test]
+fn a_job_may_repeat_that_sasl_is_off_after_a_listener_has_got_its_own_login() {
+    let (folder, job) = (Folder::with("enable_sasl: false"), json!({ "upsert": { "enable_sasl": false } }));
+    let Some(mut broker) = folder.start(START) else { return };
+    until("it is stored", || {
+        assert_eq!(put(broker.admin().unwrap(), &job).0, 200);
+        broker.json("/v1/cluster_config?include_defaults=false") == job["upsert"]
+    });
+    let _folder = folder.and("redpanda.yaml", "{enable_sasl: false, kafka_api: [{authentication_method: sasl}]}");
+    broker.start_again();
+    until("the node is ready", || has_status(broker.admin().unwrap(), "ready"));
+    assert_eq!(put(broker.admin().unwrap(), &job).0, 200);
+    assert_eq!(broker.json("/v1/cluster_config")["enable_sasl"], true);
 }
 
 #[test]
