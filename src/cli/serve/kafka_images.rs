@@ -8,7 +8,7 @@ use crate::cli::redpanda::properties::Findings;
 use crate::config::security::jaas;
 use crate::config::settings::Settings;
 use crate::config::{Choices, ConfigError, SettingValue, file};
-use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::trees::CollectTree;
 
 /// Where Bitnami's image looks for key files.
@@ -31,12 +31,26 @@ fn secrets(variables: &Variables, usual: &str) -> PathBuf {
     variables.get("KAFKA_CERTS_DIR").map_or(usual, String::as_str).into()
 }
 
+/// Returns why a setting of Confluent's own has no effect. Katomic 0.2 started with these variables, so they only warn.
+fn unfollowed_of_confluent(name: &str, value: &str) -> Option<String> {
+    let is_own = ["confluent.", "kafka.rest.", "ldap.", "enable.fips"].iter().any(|start| name.starts_with(start));
+    match names::meaning(BROKER_NAMES, name).filter(|_| is_own)?.accepts(value) {
+        Ok(Accepted::Holds(_)) => None,
+        Ok(Accepted::NoEffect(reason)) => Some(reason.to_owned()),
+        Err(reason) => Some(reason),
+    }
+}
+
 /// Returns the settings that the variables stand for.
 pub(super) fn settings(variables: &Variables, findings: &mut Findings) -> Choices {
     let (mut set, dir) = (Set::new(), secrets(variables, "/etc/kafka/secrets"));
     for (variable, value) in variables {
         let Some(name) = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_")) else { continue };
         let name = name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+        if let Some(reason) = unfollowed_of_confluent(&name, value) {
+            findings.warn(variable, &format!("it is not followed: {reason}"));
+            continue;
+        }
         let is_known = Settings::is_known(&name) || names::meaning(BROKER_NAMES, &name).is_some();
         let (name, value) = match name.rsplit_once('.') {
             Some((store, "filename")) if is_known => {
@@ -135,4 +149,17 @@ pub(super) fn jaas_file(variables: &Variables) -> Option<PathBuf> {
 pub(super) fn read_jaas(path: &Path) -> Result<Choices, ConfigError> {
     let malformed = || ConfigError::File { path: path.into(), reason: "not a JAAS file".to_owned() };
     jaas::settings_of_file(&read(path)?).map(choices).ok_or_else(malformed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_for_missing_parts_of_confluent_only_warn() {
+        let names = ["KAFKA_CONFLUENT_VALUE_SCHEMA_VALIDATION", "KAFKA_CONFLUENT_TIER_ENABLE", "KAFKA_ENABLE_FIPS"];
+        let mut findings = Findings::default();
+        let choices = settings(&names.map(|name| (name.to_owned(), "true".to_owned())).into(), &mut findings);
+        assert_eq!((choices.set.len(), findings.problems.len(), findings.warnings.len()), (0, 0, names.len()));
+    }
 }
