@@ -54,12 +54,7 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
     if linked.flaws.are_sought() {
         checks::after_linking(&linked.file, &mut linked.flaws)?;
     }
-    let entries = match positions::leading_entries(&linked.file) {
-        None => Entries::Apart,
-        Some(leading) if leading.is_empty() => Entries::Last,
-        Some(leading) if leading.is_subset(&linked.implied) => Entries::Implied,
-        Some(_) => Entries::SpelledOut,
-    };
+    let entries = entries_of(&linked);
     let printed = |order, maps| print::file(&linked, order, maps, Kept::All);
     let (plain, normal) = (printed(Order::Written, Maps::AsGiven)?, printed(Order::Normal, Maps::AsGiven)?);
     measure::text(&normal, &mut Elements::default())?;
@@ -113,6 +108,16 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
         normal: if is_resolved { normal } else { text.clone() },
         text,
     })
+}
+
+/// Returns where the entries of a file's maps stand, and how they are spelled.
+fn entries_of(linked: &link::Linked) -> Entries {
+    match positions::leading_entries(&linked.file) {
+        None => Entries::Apart,
+        Some(leading) if leading.is_empty() => Entries::Last,
+        Some(leading) if leading.is_subset(&linked.implied) => Entries::Implied,
+        Some(_) => Entries::SpelledOut,
+    }
 }
 
 /// Decodes base64, which may be wrapped into lines. Every statement of a text has a character that base64 lacks.
