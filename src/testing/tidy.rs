@@ -181,7 +181,10 @@ fn every_declared_dependency_is_used() {
         let lines = texts.iter().flat_map(|text| text.lines()).map(code);
         let paths = lines.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)));
         let used: Vec<&str> = paths.filter_map(|path| Some(path.trim_start_matches(':').split_once("::")?.0)).collect();
-        let is_used = |name: &str| used.contains(&name.replace('-', "_").as_str()) || FOR_FEATURES.contains(&name);
+        let is_used = |name: &str| {
+            // The library of `md-5` is `md5`.
+            ["_", ""].iter().any(|it| used.contains(&name.replace('-', it).as_str())) || FOR_FEATURES.contains(&name)
+        };
         let unused = manifest[table].as_table().expect("a table").keys().filter(|name| !is_used(name));
         assert_none(&unused.map(|name| format!("{table}: nothing uses {name}")).collect::<Vec<_>>());
     }

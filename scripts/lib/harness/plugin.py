@@ -49,7 +49,7 @@ def pytest_configure() -> None:
 def environment() -> Iterator[None]:
     """The caller's variables must not configure the nodes or log the commands in. A test may change its own."""
     kept = {name: it for name, it in os.environ.items() if not name.startswith(("KATOMIC_", "AWS_", "RP_BOOTSTRAP"))}
-    kept |= {name: os.environ[name] for name in ("KATOMIC_LOG", "KATOMIC_STATIC") if name in os.environ}
+    kept |= {it: os.environ[it] for it in ("KATOMIC_LOG", "KATOMIC_STATIC", "KATOMIC_UNIT_TESTS") if it in os.environ}
     kept |= {name: f"{HOST},{kept.get(name, '')}" for name in ("no_proxy", "NO_PROXY")}
     with mock.patch.dict(os.environ, kept, clear=True):
         yield
