@@ -28,7 +28,6 @@ pub mod traces;
 mod tls;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
-#[cfg(not(feature = "simulation"))]
 mod sasl;
 
 #[allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "does I/O")]
