@@ -31,7 +31,9 @@ def test_debug_build(binary):
 @mark.needs("jq", "openssl")
 @mark.budget(840)
 def test_the_readmes_test_command(size):
-    shell(f"cargo test --locked --lib --test wire -- {size.only}")
+    # Many tests wait for timeouts, so one thread more than cores keeps the machine busy.
+    threads = len(os.sched_getaffinity(0)) + 1
+    shell(f"cargo test --locked --lib --test wire -- --test-threads={threads} {size.only}")
 
 
 @mark.stage("clients-short", case=("", "txn_commit"))
