@@ -44,6 +44,8 @@ impl<T> Future for Thread<T> {
 
 /// Runs `work` on a simulated thread of the current process.
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
+    // A coroutine takes a closure of at most 1 KiB.
+    let work = Box::new(work);
     tokio::spawn(Thread(Coroutine::new(move |yielder, waker| {
         RUNNING.set(Some((yielder, waker)));
         work()
