@@ -203,7 +203,7 @@ mod tests {
         };
         for version in 0..=1 {
             let known = parts.iter().map(|part| topic("a", vec![part.clone()]));
-            let topics = known.chain([topic("nobody", vec![part(0, Some(&[1, 2, 3]))])]).collect();
+            let topics = known.chain([topic("absent", vec![part(0, Some(&[1, 2, 3]))])]).collect();
             let request = AlterPartitionReassignmentsRequest::default().with_topics(topics);
             let response = plan(request, &machine, &[1, 2, 3]).0;
             let mut bytes = crate::api::whole(&encode(&response, version));
