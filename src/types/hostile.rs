@@ -10,7 +10,7 @@ use super::records::{each_key, sift};
 use super::{RecordBatch, SentKeys, TopicId};
 use crate::testing::fuzz::{cases, damage, damaged, held_by};
 
-const NOBODY: (i64, i16) = (-1, -1);
+const NO_PID: (i64, i16) = (-1, -1);
 const SNAPPY: i16 = 2;
 const CODECS: i16 = 5;
 /// The limit on decompressed records.
@@ -19,7 +19,7 @@ const MAX: usize = 256 << 10;
 const HELD_MAX: usize = 3 * MAX + (512 << 10);
 
 fn good(codec: i16) -> RecordBatch {
-    batch(NOBODY, -1, false, codec, &["a", "b", "-", "a", "a rather long one, so that there is something to pack"])
+    batch(NO_PID, -1, false, codec, &["a", "b", "-", "a", "a rather long one, so that there is something to pack"])
 }
 
 /// Compresses records as one snappy block of any size, as non-Java clients do.
@@ -70,7 +70,7 @@ proptest! {
 fn a_decompression_bomb_is_refused_in_bounded_memory() {
     let much = record(0, &vec![0; 64 * MAX], &[]);
     for codec in 1..CODECS {
-        let small = batch_of(NOBODY, -1, false, codec, std::slice::from_ref(&much));
+        let small = batch_of(NO_PID, -1, false, codec, std::slice::from_ref(&much));
         let forms = if codec == SNAPPY { vec![as_one_block(&small, &much), small] } else { vec![small] };
         for small in forms {
             let (unpacked, held) = held_by(|| unpacked_whole(&small, MAX));

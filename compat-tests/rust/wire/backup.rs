@@ -15,7 +15,7 @@ use kafka_protocol::records::Compression;
 use serde_json::{Value, json};
 
 use super::changing::{SET, change};
-use super::client::{NOBODY, batch, batch_of, now_ms};
+use super::client::{NO_PID, batch, batch_of, now_ms};
 use super::harness::{Broker, Katomic, Output, katomic, paths, until};
 use super::offsets::list;
 use super::requests::{BROKER, EARLIEST_LOCAL, TOPIC};
@@ -189,7 +189,7 @@ fn after_a_restore_old_producers_cannot_commit_and_retention_waits_for_backup_re
     assert!(Producer::new(&rig.broker, "test", &producer.id).writer.id > producer.writer.id + (1 << 32));
 
     let expired = rig.broker.topic_with(1, &[("retention.ms", "1000")]);
-    let old = batch_of(NOBODY, -1, &["old"], Compression::None, now_ms() - HOUR_MS);
+    let old = batch_of(NO_PID, -1, &["old"], Compression::None, now_ms() - HOUR_MS);
     assert_eq!(producer.client.produce(&expired, old).error_code, 0);
     // Two uploads are at least ten checks of retention apart.
     rig.await_backup();

@@ -5,7 +5,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::records::Compression;
 
-use super::client::{CODECS, Client, NOBODY, Writer, batch, batch_at, batch_of, noise, now_ms, records_of};
+use super::client::{CODECS, Client, NO_PID, Writer, batch, batch_at, batch_of, noise, now_ms, records_of};
 use super::fetching::{self, fetch_bytes, read_all};
 use super::harness::{Broker, until};
 use super::members;
@@ -31,7 +31,7 @@ fn listed(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> (i16, i6
 fn open_and_aborted_transactions_are_invisible_to_read_committed() {
     let mut broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    let before = batch_of(NOBODY, -1, &["before"], Compression::None, 1_000);
+    let before = batch_of(NO_PID, -1, &["before"], Compression::None, 1_000);
     assert_eq!(client.produce(&topic, before).error_code, 0);
     let mut producers = [0; 3].map(|_| Producer::new(&broker, "wire", &transactional_id()));
     for producer in &mut producers {
@@ -102,7 +102,7 @@ fn responses_keep_request_order_behind_any_waiting_request() {
     let (quiet, topic, mut client) = (broker.topic(1), broker.topic(1), broker.connect());
     let metadata = m::MetadataRequest::default().with_topics(Some(vec![]));
     let commit = members::commit_of(&members::group(), &topic, 0);
-    let write = |values: &[&str]| producing::request(&topic, vec![(0, batch(NOBODY, -1, values))]);
+    let write = |values: &[&str]| producing::request(&topic, vec![(0, batch(NO_PID, -1, values))]);
     let first = client.send(&fetching::request(&quiet, &[(0, 0)]).with_max_wait_ms(700), 11);
     client.send(&write(&["a"]), 9);
     client.send(&metadata, 9);
@@ -131,12 +131,12 @@ fn responses_keep_request_order_behind_any_waiting_request() {
 fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_later_transaction() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic_with(2, &[("max.message.bytes", "2000")]), broker.connect());
-    let (large, small) = (batch(NOBODY, -1, &[&noise(3_000)]), batch(NOBODY, -1, &["small"]));
+    let (large, small) = (batch(NO_PID, -1, &[&noise(3_000)]), batch(NO_PID, -1, &["small"]));
     let parts = produce(&mut client, &topic, vec![(0, large), (1, small)], 9);
     let mut codes: Vec<_> = parts.iter().map(|part| (part.index, part.error_code)).collect();
     codes.sort_unstable();
     assert_eq!(codes, [(0, 10), (1, 0)]);
-    let packed = |value: &str| batch_of(NOBODY, -1, &[value], Compression::Gzip, now_ms());
+    let packed = |value: &str| batch_of(NO_PID, -1, &[value], Compression::Gzip, now_ms());
     let mut code = |value: &str| client.produce(&topic, packed(value)).error_code;
     assert_eq!([code(&"x".repeat(30_000)), code(&noise(3_000))], [0, 10], "the limit is for what is sent");
 
@@ -181,7 +181,7 @@ fn a_restarting_node_never_reports_a_lower_end_offset() {
     let mut broker = Broker::start();
     let (topic, group, mut client) = (broker.topic(1), members::group(), broker.connect());
     for _ in 0..END / 2 {
-        client.send(&producing::request(&topic, vec![(0, batch(NOBODY, -1, &["plain"]))]), 9);
+        client.send(&producing::request(&topic, vec![(0, batch(NO_PID, -1, &["plain"]))]), 9);
     }
     for _ in 0..END / 2 {
         client.receive::<m::ProduceRequest>(9).expect("an answer");
@@ -223,7 +223,7 @@ fn consumers_that_do_not_read_their_fetch_responses_take_bounded_memory() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
     let value = noise(900_000);
-    let mut fill = |partition| produce(&mut client, &topic, vec![(partition, batch(NOBODY, -1, &[&value]))], 9);
+    let mut fill = |partition| produce(&mut client, &topic, vec![(partition, batch(NO_PID, -1, &[&value]))], 9);
     assert!((0..PARTITIONS).all(|partition| fill(partition)[0].error_code == 0));
     let all: Vec<(i32, i64)> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
     let ask = |client: &mut Client| client.send(&fetching::request(&topic, &all).with_max_bytes(i32::MAX), 11);
@@ -259,10 +259,10 @@ fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
     };
     // A partition has a folder once it has records.
     let kept = broker.topic(1);
-    broker.connect().produce(&kept, batch(NOBODY, -1, &["kept"]));
+    broker.connect().produce(&kept, batch(NO_PID, -1, &["kept"]));
     let round = |broker: &Broker| {
         let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
-        let parts = (0..PARTITIONS).map(|partition| (partition, batch(NOBODY, -1, &["x"]))).collect();
+        let parts = (0..PARTITIONS).map(|partition| (partition, batch(NO_PID, -1, &["x"]))).collect();
         assert!(produce(&mut client, &topic, parts, 9).iter().all(|part| part.error_code == 0));
         topic
     };

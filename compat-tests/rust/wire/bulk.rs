@@ -1,6 +1,6 @@
 //! Small writers beside bulk: the order of a connection's requests, and what an operator sees.
 
-use super::client::{NOBODY, batch};
+use super::client::{NO_PID, batch};
 use super::fetching::read_all;
 use super::harness::{Broker, Cluster, until};
 use super::producing::request;
@@ -13,8 +13,8 @@ fn a_connection_keeps_its_order_beside_a_small_writer_also_without_acks_and_thro
             let (topic, other) = (cluster.topic_by(leader), cluster.topic_by(leader));
             let (mut small, mut bulk) = (cluster.connect(leader).unwrap(), cluster.connect(node).unwrap());
             let value = |number: usize| format!("{number:02}{}", " ".repeat(number % 2 * 300_000));
-            let batches = Vec::from_iter((0..16).map(|number| batch(NOBODY, -1, &[&value(number)])));
-            small.produce(&other, batch(NOBODY, -1, &["small"]));
+            let batches = Vec::from_iter((0..16).map(|number| batch(NO_PID, -1, &[&value(number)])));
+            small.produce(&other, batch(NO_PID, -1, &["small"]));
             for (number, records) in batches.into_iter().enumerate() {
                 bulk.send(&request(&topic, vec![(0, records)]).with_acks(if number < 15 { acks } else { -1 }), 9);
             }
@@ -32,7 +32,7 @@ fn the_status_page_names_the_heaviest_writer_and_the_metrics_count_waits_by_clas
     let mut writers = [(broker.connect().named("shop"), "x"), (broker.connect().named("backfill"), &large)];
     until("both writers are listed", || {
         for (client, value) in &mut writers {
-            client.produce(&topic, batch(NOBODY, -1, &[value]));
+            client.produce(&topic, batch(NO_PID, -1, &[value]));
         }
         let page = broker.json("/v1/overview/search");
         let rows = page["writers"]["rows"].as_array().unwrap().iter();

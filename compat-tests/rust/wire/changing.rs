@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages as m;
 
-use super::client::{Client, NOBODY, batch, fresh};
+use super::client::{Client, NO_PID, batch, fresh};
 use super::fetching::read_all;
 use super::harness::{Broker, until};
 use super::offsets::list;
@@ -140,7 +140,7 @@ fn alter_configs_replaces_all_settings_of_a_topic() {
 fn a_shorter_topic_or_broker_retention_takes_effect_at_once() {
     let Some(broker) = Broker::own(&["log.retention.check.interval.ms=50"]) else { return };
     let mut client = broker.connect();
-    let old = super::client::batch_of(NOBODY, -1, &["a"], kafka_protocol::records::Compression::None, 1_000);
+    let old = super::client::batch_of(NO_PID, -1, &["a"], kafka_protocol::records::Compression::None, 1_000);
     let keeps = broker.topic_with(1, &[("retention.ms", "-1")]);
     let follows = broker.topic_with(1, &[]);
     client.produce(&keeps, old.clone());
@@ -191,12 +191,12 @@ fn grow(client: &mut Client, topic: &m::TopicName, count: i32, assigned: Option<
 fn create_partitions_only_increases_the_partition_count() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
+    assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
     for version in 0..=3 {
         let count = i32::from(version) + 2;
         assert_eq!(grow(&mut client, &topic, count, None, version), 0, "v{version}");
         until("it serves", || list(&mut client, &topic, count - 1, -1, 5) == (0, -1, 0));
-        let records = batch(NOBODY, -1, &["b"]);
+        let records = batch(NO_PID, -1, &["b"]);
         assert_eq!(produce(&mut client, &topic, vec![(count - 1, records)], 9)[0].base_offset, 0);
     }
     assert_eq!(read_all(&mut client, &topic, 0), [(0, "a".into())], "what was there stays");
@@ -217,7 +217,7 @@ fn describe_log_dirs_reports_partition_sizes_in_every_version() {
     use m::describe_log_dirs_request::DescribableLogDirTopic;
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
-    let records = batch(NOBODY, -1, &["a"]);
+    let records = batch(NO_PID, -1, &["a"]);
     let size = records.len() as i64;
     assert_eq!(produce(&mut client, &topic, vec![(1, records)], 9)[0].error_code, 0);
     let mut sizes = |version: i16, asked: Option<Vec<i32>>| -> Vec<(i32, i64)> {

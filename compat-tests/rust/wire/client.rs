@@ -148,8 +148,8 @@ pub struct Writer {
     pub transactional: bool,
 }
 
-/// Not idempotent.
-pub const NOBODY: Writer = Writer { id: -1, epoch: -1, transactional: false };
+/// A producer without a producer id, which is not idempotent.
+pub const NO_PID: Writer = Writer { id: -1, epoch: -1, transactional: false };
 
 pub const CODECS: [Compression; 5] =
     [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd];

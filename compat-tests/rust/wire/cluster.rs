@@ -11,7 +11,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, GroupId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, NOBODY, Writer, batch, fresh, records_of};
+use super::client::{Client, NO_PID, Writer, batch, fresh, records_of};
 use super::harness::{Cluster, Signal, found, until};
 use super::requests::{init_of, text};
 
@@ -26,7 +26,7 @@ fn write_of(topic: &TopicName, writer: Writer, sequence: i32, value: &str) -> m:
 }
 
 fn produce(client: &mut Client, topic: &TopicName, value: &str, version: i16) -> Option<m::ProduceResponse> {
-    client.ask(&write_of(topic, NOBODY, -1, value), version)
+    client.ask(&write_of(topic, NO_PID, -1, value), version)
 }
 
 /// Produces until it is acknowledged, by whoever leads: stored once, however often it is sent.

@@ -5,7 +5,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{Compression, Record};
 
-use super::client::{CODECS, NOBODY, encode, keyed_by, noise, now_ms, record};
+use super::client::{CODECS, NO_PID, encode, keyed_by, noise, now_ms, record};
 use super::deduplicated::stored;
 use super::fetching::fetch_bytes;
 use super::harness::{Broker, until};
@@ -16,7 +16,7 @@ pub fn keyed(time: i64, compression: Compression, records: &[(Option<&str>, Opti
     let records = (0..).zip(records).map(|(at, (key, value))| Record {
         timestamp: time + i64::from(at),
         key: key.map(|key| key.to_owned().into()),
-        ..record(NOBODY, -1, at, *value)
+        ..record(NO_PID, -1, at, *value)
     });
     encode(records, compression)
 }

@@ -80,7 +80,7 @@ fn an_incomplete_data_directory_copy_is_reported_by_file_and_left_unchanged() {
     let mut broker = Broker::start();
     let Some(dir) = broker.data_dir() else { return };
     let topic = broker.topic(1);
-    let record = super::client::batch(super::client::NOBODY, -1, &["kept"]);
+    let record = super::client::batch(super::client::NO_PID, -1, &["kept"]);
     assert_eq!(broker.connect().produce(&topic, record).error_code, 0);
     for command in ["fork", "unsafe-recover"] {
         let said = katomic(command).args([dir.to_str().unwrap(), "--execute"]).run().failed().text();

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::records::{Compression, RecordBatchDecoder};
 
-use super::client::{CODECS, Client, NOBODY, Writer, batches_of, encode, record};
+use super::client::{CODECS, Client, NO_PID, Writer, batches_of, encode, record};
 use super::fetching::fetch_bytes;
 use super::harness::{Broker, found};
 
@@ -57,20 +57,20 @@ fn a_deduplicated_topic_drops_repeated_ids_and_stores_new_ones_in_every_codec() 
     let mut topics = Vec::new();
     for codec in CODECS {
         let (topic, mut client) = (topic(&broker), broker.connect());
-        let first = with_ids(NOBODY, -1, &["a", "b", "-", "c"], codec);
+        let first = with_ids(NO_PID, -1, &["a", "b", "-", "c"], codec);
         assert_eq!(send(&mut client, &topic, &first), (0, 0));
         assert_eq!(fetch_bytes(&mut client, &topic, 0, 0).slice(16..), first.slice(16..), "{codec:?}: as it was sent");
-        let all_but_one = with_ids(NOBODY, -1, &["a", "b", "c"], codec);
+        let all_but_one = with_ids(NO_PID, -1, &["a", "b", "c"], codec);
         assert_eq!(send(&mut client, &topic, &all_but_one), (0, 0), "the original's offset");
-        assert_eq!(send(&mut client, &topic, &with_ids(NOBODY, -1, &["c"], codec)), (0, 3));
-        let mixed = with_ids(NOBODY, -1, &["b", "d", "-", "d", "e", "a"], codec);
+        assert_eq!(send(&mut client, &topic, &with_ids(NO_PID, -1, &["c"], codec)), (0, 3));
+        let mixed = with_ids(NO_PID, -1, &["b", "d", "-", "d", "e", "a"], codec);
         assert_eq!(send(&mut client, &topic, &mixed), (0, 4));
         let all = expected(&[(0, "a"), (1, "b"), (2, "-"), (3, "c"), (5, "d"), (6, "-"), (8, "e")]);
         assert_eq!(stored(&mut client, &topic), all, "{codec:?}");
         let mut rest = fetch_bytes(&mut client, &topic, 0, 4);
         let sets = RecordBatchDecoder::decode_all(&mut rest).expect("whole batches");
         assert_eq!(sets[sets.len() - 1].compression, codec, "packed as it was");
-        assert_eq!(send(&mut client, &topic, &with_ids(NOBODY, -1, &["f"], codec)), (0, 10), "holes are taken");
+        assert_eq!(send(&mut client, &topic, &with_ids(NO_PID, -1, &["f"], codec)), (0, 10), "holes are taken");
         topics.push(topic);
     }
     if !broker.restart() {
@@ -81,7 +81,7 @@ fn a_deduplicated_topic_drops_repeated_ids_and_stores_new_ones_in_every_codec() 
         let mut client = broker.connect();
         let before = stored(&mut client, topic).len();
         assert_eq!(
-            send(&mut client, topic, &with_ids(NOBODY, -1, &["e"], codec)),
+            send(&mut client, topic, &with_ids(NO_PID, -1, &["e"], codec)),
             (0, 8),
             "{codec:?}: a crash changes nothing"
         );
@@ -114,7 +114,7 @@ fn duplicate_ids_pipelined_on_several_connections_are_stored_once() {
     let batches: Vec<Bytes> = (0..40)
         .map(|at| {
             let ids: Vec<String> = (0..10).map(|id| format!("id-{}", at * 5 + id)).collect();
-            with_ids(NOBODY, -1, &ids.iter().map(String::as_str).collect::<Vec<_>>(), Compression::Snappy)
+            with_ids(NO_PID, -1, &ids.iter().map(String::as_str).collect::<Vec<_>>(), Compression::Snappy)
         })
         .collect();
     let mut clients: Vec<Client> = (0..4).map(|_| broker.connect()).collect();
@@ -142,7 +142,7 @@ fn a_repeated_id_is_stored_again_after_the_topics_dedupe_window() {
     let short = [("katomic.dedupe.header", "dispatch_id"), ("katomic.dedupe.window.ms", "1")];
     let (topic, mut client) = (broker.topic_with(1, &short), broker.connect());
     let next = found("the window has passed and the id is stored again", || {
-        let (error, offset) = send(&mut client, &topic, &with_ids(NOBODY, -1, &["a"], Compression::None));
+        let (error, offset) = send(&mut client, &topic, &with_ids(NO_PID, -1, &["a"], Compression::None));
         assert_eq!(error, 0);
         (offset > 0).then_some(offset)
     });
@@ -153,11 +153,11 @@ fn a_repeated_id_is_stored_again_after_the_topics_dedupe_window() {
 fn a_deduplicated_topic_refuses_malformed_batches_and_those_with_too_many_records() {
     let Some(broker) = Broker::unless_kafka(&[]) else { return };
     let (topic, mut client) = (topic(&broker), broker.connect());
-    let good = with_ids(NOBODY, -1, &["a", "b"], Compression::None);
+    let good = with_ids(NO_PID, -1, &["a", "b"], Compression::None);
     // The first record says that it is longer than the batch.
     let bad = super::client::patched(&good, 61, &[0x7e]);
     assert_eq!(send(&mut client, &topic, &bad).0, 87);
     let many = vec!["x"; 32_769];
-    assert_eq!(send(&mut client, &topic, &with_ids(NOBODY, -1, &many, Compression::Zstd)).0, 10);
+    assert_eq!(send(&mut client, &topic, &with_ids(NO_PID, -1, &many, Compression::Zstd)).0, 10);
     assert!(stored(&mut client, &topic).is_empty());
 }

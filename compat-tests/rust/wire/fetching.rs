@@ -7,7 +7,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::client::{Client, NOBODY, batch, records_of};
+use super::client::{Client, NO_PID, batch, records_of};
 use super::harness::Broker;
 use super::producing::produce;
 use super::send_order::Read;
@@ -60,7 +60,7 @@ fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
-    client.produce(&topic, batch(NOBODY, -1, &["a", "b", "c"]));
+    client.produce(&topic, batch(NO_PID, -1, &["a", "b", "c"]));
     let mut seen = Vec::new();
     for version in 4..=18 {
         for isolation in [0, 1] {
@@ -87,7 +87,7 @@ fn every_fetch_version_returns_the_same_bytes_at_both_isolation_levels() {
 fn fetch_distinguishes_offset_out_of_range_from_unknown_topic_or_partition() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    client.produce(&topic, batch(NOBODY, -1, &["a"]));
+    client.produce(&topic, batch(NO_PID, -1, &["a"]));
     let mut code = |partition, offset| client.fetch(&request(&topic, &[(partition, offset)]), 11).error_code;
     assert_eq!(code(0, 1), 0, "the end of the log is in range");
     assert_eq!(code(0, 2), 1);
@@ -133,7 +133,7 @@ fn a_fetch_exceeds_its_byte_limits_only_for_the_first_batch() {
     let (topic, mut client) = (broker.topic(2), broker.connect());
     let large = "x".repeat(100_000);
     for _ in 0..3 {
-        let parts = vec![(0, batch(NOBODY, -1, &[&large])), (1, batch(NOBODY, -1, &[&large]))];
+        let parts = vec![(0, batch(NO_PID, -1, &[&large])), (1, batch(NO_PID, -1, &[&large]))];
         produce(&mut client, &topic, parts, 9);
     }
     let mut request = request(&topic, &[(0, 0), (1, 0)]).with_max_bytes(1);
@@ -159,7 +159,7 @@ fn a_long_poll_fetch_returns_as_soon_as_records_arrive() {
 
     let began = Instant::now();
     let sent = reader.send(&request(&topic, &[(0, 0)]).with_max_wait_ms(20_000), 11);
-    writer.produce(&topic, batch(NOBODY, -1, &["wake"]));
+    writer.produce(&topic, batch(NO_PID, -1, &["wake"]));
     let (id, response) = reader.receive::<m::FetchRequest>(11).expect("an answer");
     assert_eq!(id, sent);
     assert_eq!(records_of(only(response).records.expect("records")).len(), 1);
@@ -172,7 +172,7 @@ fn a_quiet_partition_does_not_hold_up_a_consumer_with_a_backlog() {
     let topic = broker.topic(2);
     let (mut behind, mut level) = (broker.connect(), broker.connect());
     for value in ["first", "second"] {
-        level.produce(&topic, batch(NOBODY, -1, &[value]));
+        level.produce(&topic, batch(NO_PID, -1, &[value]));
     }
     let waits_it_out = |client: &mut Client| {
         let began = Instant::now();
@@ -218,7 +218,7 @@ fn fetching_a_zstd_topic_before_v10_gets_unsupported_compression_type() {
     let mut client = broker.connect();
     for (codec, expected) in [("zstd", [76, 76, 0]), ("lz4", [0, 0, 0])] {
         let topic = broker.topic_with(1, &[("compression.type", codec)]);
-        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
+        assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
         let parts = [4, 9, 10].map(|version| client.fetch(&request(&topic, &[(0, 0)]), version));
         assert_eq!(parts.each_ref().map(|part| part.error_code), expected, "{codec}");
         assert!(parts.into_iter().all(|part| part.records.unwrap_or_default().is_empty() == (part.error_code != 0)));

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 
-use super::client::{Client, NOBODY, batch, records_of};
+use super::client::{Client, NO_PID, batch, records_of};
 use super::fetching;
 use super::harness::http::json_page;
 use super::harness::{Broker, Machine, Node, katomic, until};
@@ -46,7 +46,7 @@ fn fill(broker: &Broker, topic: &TopicName, round: usize) -> BTreeMap<i64, Strin
             number += IN_FLIGHT;
             for name in &names {
                 let value = name.clone() + &"x".repeat(VALUE_BYTES);
-                client.send(&request(topic, vec![(0, batch(NOBODY, -1, &[&value]))]), 9);
+                client.send(&request(topic, vec![(0, batch(NO_PID, -1, &[&value]))]), 9);
             }
             for name in names {
                 let (_, answer) =
@@ -90,7 +90,7 @@ fn assert_kept(client: &mut Client, topic: &TopicName, acknowledged: &BTreeMap<i
 }
 
 fn is_taken(client: &mut Client, topic: &TopicName) -> bool {
-    match client.produce(topic, batch(NOBODY, -1, &["more"])).error_code {
+    match client.produce(topic, batch(NO_PID, -1, &["more"])).error_code {
         0 => true,
         STORAGE_ERROR => false,
         other => panic!("{other}"),
@@ -115,7 +115,7 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     let mut acknowledged = fill(&broker, &topic, 1);
     eprintln!("full with {} records of {VALUE_BYTES} bytes", acknowledged.len());
     // A small record may still fit into what was too little for one of these.
-    let one_more = batch(NOBODY, -1, &[&"x".repeat(VALUE_BYTES + 100)]);
+    let one_more = batch(NO_PID, -1, &[&"x".repeat(VALUE_BYTES + 100)]);
     assert_eq!(client.produce(&topic, one_more).error_code, STORAGE_ERROR);
     assert_eq!(client.ask(&MetadataRequest::default().with_topics(None), 9).expect("an answer").topics.len(), 1);
     assert_kept(&mut client, &topic, &acknowledged);
@@ -175,7 +175,7 @@ fn a_full_disk_is_reported_with_figures_and_the_node_stays_ready() {
     assert!(disk["min_free_bytes"] == MINIMUM && disk["free_bytes"].as_u64() <= disk["total_bytes"].as_u64(), "{disk}");
 
     let mut client = Client::connect(&node.kafka).unwrap();
-    let refused = client.produce(&topic, batch(NOBODY, -1, &["more"]));
+    let refused = client.produce(&topic, batch(NO_PID, -1, &["more"]));
     assert_eq!(refused.error_code, STORAGE_ERROR);
     assert!(refused.error_message.is_some_and(|message| message.contains("disk is full")));
     until("it is logged", || {

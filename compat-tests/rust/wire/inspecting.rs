@@ -5,7 +5,7 @@ use kafka_protocol::messages::describe_producers_response::PartitionResponse;
 use kafka_protocol::messages::describe_transactions_response::TransactionState;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, NOBODY, Writer, batch, batch_of, fresh, now_ms};
+use super::client::{Client, NO_PID, Writer, batch, batch_of, fresh, now_ms};
 use super::harness::{Broker, Cluster, until};
 use super::producing;
 use super::transactions::{Producer, transactional_id};
@@ -200,7 +200,7 @@ fn describe_producers_reports_the_last_sequence_and_timestamp() {
     let at = now_ms() - 1_000;
     let parts = vec![(0, batch_of(writer, 0, &["a", "b"], kafka_protocol::records::Compression::None, at))];
     assert_eq!(producing::produce(&mut client, &topic, parts, 11)[0].error_code, 0);
-    let parts = vec![(0, batch(NOBODY, -1, &["without an id"]))];
+    let parts = vec![(0, batch(NO_PID, -1, &["without an id"]))];
     assert_eq!(producing::produce(&mut client, &topic, parts, 11)[0].error_code, 0);
     let told = producers(&mut client, &topic, 0);
     assert_eq!((told.error_code, told.active_producers.len()), (0, 1));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, NOBODY, batch, records_of};
+use super::client::{Client, NO_PID, batch, records_of};
 use super::fetching::request;
 use super::harness::{Broker, until};
 use super::members::{commit_of, first_member, group, subscription, sync};
@@ -51,7 +51,7 @@ impl Worker {
     }
 
     fn feed(&mut self) {
-        self.feeding.produce(&self.topic, batch(NOBODY, -1, &["x"]));
+        self.feeding.produce(&self.topic, batch(NO_PID, -1, &["x"]));
     }
 
     fn ask(&mut self) {

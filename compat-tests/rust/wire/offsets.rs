@@ -6,7 +6,7 @@ use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionRespons
 use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_protocol::records::Compression;
 
-use super::client::{CODECS, Client, NOBODY, batch_at, batch_of};
+use super::client::{CODECS, Client, NO_PID, batch_at, batch_of};
 use super::harness::Broker;
 use super::producing::produce;
 
@@ -50,7 +50,7 @@ fn timestamps_are_found_inside_batches_of_every_codec() {
     let (topic, mut client) = (broker.topic(5), broker.connect());
     let written = [("a", 100), ("b", 300), ("c", 200), ("d", 500), ("e", 400), ("f", 500), ("g", 350)];
     for (partition, codec) in (0..).zip(CODECS) {
-        let records = batch_at(NOBODY, -1, &written, codec);
+        let records = batch_at(NO_PID, -1, &written, codec);
         assert_eq!(produce(&mut client, &topic, vec![(partition, records)], 9)[0].error_code, 0);
         let mut at = |timestamp| list(&mut client, &topic, partition, timestamp, 10);
         for (timestamp, found) in [(0, (100, 0)), (101, (300, 1)), (300, (300, 1)), (301, (500, 3)), (-3, (500, 3))] {
@@ -68,7 +68,7 @@ fn list_offsets_resolves_special_and_ordinary_timestamps_in_every_version() {
         assert_eq!(list(&mut client, &topic, 0, -1, version), (0, -1, 0), "v{version}, empty");
     }
     for time in [1_000, 5_000, 3_000] {
-        let records = batch_of(NOBODY, -1, &["a", "b"], Compression::None, time);
+        let records = batch_of(NO_PID, -1, &["a", "b"], Compression::None, time);
         assert_eq!(client.produce(&topic, records).error_code, 0);
     }
     for version in 1..=10 {
@@ -91,7 +91,7 @@ fn list_offsets_resolves_special_and_ordinary_timestamps_in_every_version() {
 fn offset_for_leader_epoch_returns_the_log_end_offset_and_refuses_a_future_epoch() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    let records = batch_of(NOBODY, -1, &["a", "b"], Compression::None, 1_000);
+    let records = batch_of(NO_PID, -1, &["a", "b"], Compression::None, 1_000);
     client.produce(&topic, records);
     let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
     let epoch = i32::from_be_bytes(stored[12..16].try_into().unwrap());

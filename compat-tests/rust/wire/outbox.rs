@@ -4,7 +4,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, NOBODY, batch, fresh};
+use super::client::{Client, NO_PID, batch, fresh};
 use super::fetching::read_all;
 use super::harness::{Broker, until};
 use super::members;
@@ -78,7 +78,7 @@ fn a_fused_workers_records_and_offsets_commit_in_one_entry_and_appear_together()
     let mut reader = broker.connect();
     let before = entries(&broker);
     for (partition, value) in [(0, "a"), (1, "b"), (0, "c")] {
-        let told = &produce(&mut producer, &target, vec![(partition, batch(NOBODY, -1, &[value]))], 9)[0];
+        let told = &produce(&mut producer, &target, vec![(partition, batch(NO_PID, -1, &[value]))], 9)[0];
         assert_eq!((told.error_code, told.base_offset), (0, -1), "acknowledged, and it has no offset yet");
     }
     assert!(read_all(&mut reader, &target, 0).is_empty() && read_all(&mut reader, &target, 1).is_empty());
@@ -98,7 +98,7 @@ fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
     let (source, target, group) = (broker.topic(1), broker.topic(1), m::GroupId(fresh("group")));
     let mut producer = broker.connect().named("outbox.w1");
     let consumer = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
-    let told = producer.produce(&target, batch(NOBODY, -1, &["lost"]));
+    let told = producer.produce(&target, batch(NO_PID, -1, &["lost"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     assert!(broker.restart());
     // The client rejoins in the background, but the application commits work from before the restart.
@@ -108,7 +108,7 @@ fn a_node_restart_makes_a_fused_worker_rejoin_and_produce_again() {
     assert_eq!(again.committed(), -1);
     again.join();
     let mut producer = broker.connect().named("outbox.w1");
-    let told = producer.produce(&target, batch(NOBODY, -1, &["again"]));
+    let told = producer.produce(&target, batch(NO_PID, -1, &["again"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1), "it is armed again");
     assert_eq!(again.commit(1), 0);
     assert_eq!(read_all(&mut broker.connect(), &target, 0), [(0, "again".to_owned())]);
@@ -120,7 +120,7 @@ fn a_fused_workers_uncommitted_records_are_written_after_the_flush_timeout() {
     let (source, target, group) = (broker.topic(1), broker.topic(1), m::GroupId(fresh("group")));
     let mut producer = broker.connect().named("outbox.w1");
     let mut consumer = Consumer::start(broker.connect().named("outbox.w1"), &group, &source);
-    let told = producer.produce(&target, batch(NOBODY, -1, &["a"]));
+    let told = producer.produce(&target, batch(NO_PID, -1, &["a"]));
     assert_eq!((told.error_code, told.base_offset), (0, -1));
     let mut reader = broker.connect();
     // Only the stage of a live worker is written. A dead one is covered by

@@ -7,7 +7,7 @@ use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::Compression;
 
-use super::client::{CODECS, Client, NOBODY, Writer, batch, batch_at, batch_of, now_ms, patched};
+use super::client::{CODECS, Client, NO_PID, Writer, batch, batch_at, batch_of, now_ms, patched};
 use super::fetching::read_all;
 use super::harness::{Broker, Node, katomic, until};
 
@@ -35,7 +35,7 @@ fn every_produce_version_stores_the_batch_and_returns_its_offset() {
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let id = broker.topic_id(&topic);
     for version in 3..=13 {
-        let mut request = request(&topic, vec![(0, batch(NOBODY, -1, &["a", "b"]))]);
+        let mut request = request(&topic, vec![(0, batch(NO_PID, -1, &["a", "b"]))]);
         if version >= 13 {
             request.topic_data[0].topic_id = id;
         }
@@ -52,18 +52,18 @@ fn every_produce_version_stores_the_batch_and_returns_its_offset() {
 fn an_invalid_batch_fails_only_its_own_partition_of_a_produce() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(3), broker.connect());
-    let good = batch(NOBODY, -1, &["good"]);
+    let good = batch(NO_PID, -1, &["good"]);
     let mut bad_crc = good.to_vec();
     *bad_crc.last_mut().unwrap() ^= 1;
     let huge = "x".repeat(1_100_000);
     let cases: Vec<(&str, Bytes, i16)> = vec![
         ("corrupt CRC", bad_crc.into(), 2),
-        ("too large", batch(NOBODY, -1, &[&huge]), 10),
+        ("too large", batch(NO_PID, -1, &[&huge]), 10),
         ("two batches", Bytes::from([&good[..], &good[..]].concat()), 87),
         ("control batch", patched(&good, 21, &0x20i16.to_be_bytes()), 87),
         ("record count", patched(&good, 57, &2i32.to_be_bytes()), 87),
         ("magic 1", patched(&good, 16, &[1]), 87),
-        ("far future", batch_of(NOBODY, -1, &["late"], Compression::None, now_ms() + 7_200_000), 32),
+        ("far future", batch_of(NO_PID, -1, &["late"], Compression::None, now_ms() + 7_200_000), 32),
         ("empty", Bytes::new(), 87),
     ];
     for (at, (name, bad, code)) in cases.into_iter().enumerate() {
@@ -89,7 +89,7 @@ fn producing_to_a_missing_topic_gets_unknown_topic_or_partition_or_unknown_topic
     let broker = Broker::start();
     let mut client = broker.connect();
     let unknown = m::TopicName(StrBytes::from_static_str("nobody-made-this"));
-    let parts = vec![(0, batch(NOBODY, -1, &["a"]))];
+    let parts = vec![(0, batch(NO_PID, -1, &["a"]))];
     assert_eq!(produce(&mut client, &unknown, parts.clone(), 9)[0].error_code, 3);
     let mut by_id = request(&unknown, parts);
     by_id.topic_data[0].topic_id = uuid::Uuid::from_bytes([9; 16]);
@@ -102,11 +102,11 @@ fn an_acks_0_produce_gets_no_response_and_an_error_closes_its_connection() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for _ in 0..5 {
-        client.send(&request(&topic, vec![(0, batch(NOBODY, -1, &["quiet"]))]).with_acks(0), 9);
+        client.send(&request(&topic, vec![(0, batch(NO_PID, -1, &["quiet"]))]).with_acks(0), 9);
     }
-    let part = client.produce(&topic, batch(NOBODY, -1, &["loud"]));
+    let part = client.produce(&topic, batch(NO_PID, -1, &["loud"]));
     assert_eq!((part.error_code, part.base_offset), (0, 5));
-    client.send(&request(&topic, vec![(7, batch(NOBODY, -1, &["nowhere"]))]).with_acks(0), 9);
+    client.send(&request(&topic, vec![(7, batch(NO_PID, -1, &["nowhere"]))]).with_acks(0), 9);
     assert!(client.is_closed());
 }
 
@@ -115,7 +115,7 @@ fn a_produce_with_an_unsupported_acks_value_gets_invalid_required_acks() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(1), broker.connect());
     for acks in [2, -2] {
-        let request = request(&topic, vec![(0, batch(NOBODY, -1, &["a"]))]).with_acks(acks);
+        let request = request(&topic, vec![(0, batch(NO_PID, -1, &["a"]))]).with_acks(acks);
         let response = client.ask(&request, 9).expect("an answer");
         assert_eq!(response.responses[0].partition_responses[0].error_code, 21);
     }
@@ -127,7 +127,7 @@ fn all_codecs_pass_through_byte_for_byte_and_zstd_needs_version_7() {
     let mut client = broker.connect();
     for codec in CODECS {
         let topic = broker.topic(1);
-        let sent = batch_of(NOBODY, -1, &["one", "two", "three"], codec, now_ms());
+        let sent = batch_of(NO_PID, -1, &["one", "two", "three"], codec, now_ms());
         assert_eq!(client.produce(&topic, sent.clone()).error_code, 0, "{codec:?}");
         let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
         assert_eq!(stored.slice(16..), sent.slice(16..), "{codec:?}");
@@ -143,7 +143,7 @@ fn a_log_append_time_topic_replaces_client_timestamps_with_the_brokers() {
     let topic = broker.topic_with(1, &[("message.timestamp.type", "LogAppendTime")]);
     let mut client = broker.connect();
     let before = now_ms();
-    let part = client.produce(&topic, batch_of(NOBODY, -1, &["a"], Compression::None, 1_000));
+    let part = client.produce(&topic, batch_of(NO_PID, -1, &["a"], Compression::None, 1_000));
     assert_eq!(part.error_code, 0);
     assert!((before..=now_ms()).contains(&part.log_append_time_ms), "{}", part.log_append_time_ms);
     let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 0);
@@ -162,7 +162,7 @@ fn timestamps_outside_the_topics_limits_are_refused() {
     let limits = [("message.timestamp.before.max.ms", "600000"), ("message.timestamp.after.max.ms", "600000")];
     let (topic, mut client) = (broker.topic_with(1, &limits), broker.connect());
     let mut code = |ahead_ms: i64| {
-        let sent = batch_of(NOBODY, -1, &["a"], Compression::None, now_ms() + ahead_ms);
+        let sent = batch_of(NO_PID, -1, &["a"], Compression::None, now_ms() + ahead_ms);
         client.produce(&topic, sent).error_code
     };
     assert_eq!([-1_200_000, -300_000, 300_000, 1_200_000].map(&mut code), [32, 0, 0, 32]);
@@ -216,7 +216,7 @@ fn a_node_writes_to_more_partitions_than_its_initial_open_file_limit() {
     let with_few_files = ["sh", "-c", r#"ulimit -Sn 200 && exec "$0" "$@""#];
     let broker = Node::of(katomic("serve").wrapper(&with_few_files)).start();
     let (topic, mut client) = (broker.topic(PARTITIONS), broker.connect());
-    let parts = (0..PARTITIONS).map(|partition| (partition, batch(NOBODY, -1, &["kept"])));
+    let parts = (0..PARTITIONS).map(|partition| (partition, batch(NO_PID, -1, &["kept"])));
     let told = produce(&mut client, &topic, parts.collect(), 9);
     assert!(told.iter().all(|part| part.error_code == 0));
     // They are acknowledged from the log, and put into files of their own a little later.
@@ -244,7 +244,7 @@ fn malformed_records_under_a_right_crc_are_refused_in_every_codec() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
     for codec in CODECS {
-        let good = batch_of(NOBODY, -1, &["one", "two"], codec, now_ms());
+        let good = batch_of(NO_PID, -1, &["one", "two"], codec, now_ms());
         let cases = [
             ("garbage", with_body(&good, &[0xab; 40])),
             ("cut", with_body(&good, &good[61..good.len() - 3])),
@@ -269,7 +269,7 @@ fn max_timestamp_is_set_from_the_records() {
         let (topic, mut client, now) = (broker.topic(1), broker.connect(), now_ms() - 60_000);
         for (n, (codec, wrong)) in (0..).zip(CODECS.into_iter().flat_map(|codec| wrong.map(|wrong| (codec, wrong)))) {
             let time = now + 10 * n;
-            let right = batch_at(NOBODY, -1, &[("a", time), ("b", time + 5), ("c", time + 2)], codec);
+            let right = batch_at(NO_PID, -1, &[("a", time), ("b", time + 5), ("c", time + 2)], codec);
             let sent = patched(&right, 35, &wrong.to_be_bytes());
             assert_eq!(client.produce(&topic, sent).error_code, 0, "{codec:?} {wrong}");
             let stored = super::fetching::fetch_bytes(&mut client, &topic, 0, 3 * n);
@@ -283,7 +283,7 @@ fn max_timestamp_is_set_from_the_records() {
 fn one_out_of_range_record_gets_invalid_timestamp_with_its_batch_index() {
     let broker = Broker::start();
     let (topic, now) = (broker.topic(1), now_ms());
-    let sent = batch_at(NOBODY, -1, &[("a", now), ("b", now + 7_200_000), ("c", now)], Compression::Gzip);
+    let sent = batch_at(NO_PID, -1, &[("a", now), ("b", now + 7_200_000), ("c", now)], Compression::Gzip);
     let understated = patched(&sent, 35, &now.to_be_bytes());
     let part = broker.connect().produce(&topic, understated);
     let named: Vec<i32> = part.record_errors.iter().map(|error| error.batch_index).collect();
@@ -297,7 +297,7 @@ fn relaxed_validation_lets_only_compressed_batches_through_unread() {
     let unread = if broker.admin().is_some() { 0 } else { 87 };
     let (plain, other_codec) = (broker.topic(1), broker.topic_with(1, &[("compression.type", "lz4")]));
     let code = |topic, codec| {
-        let bad = with_count(&batch_of(NOBODY, -1, &["one", "two"], codec, now_ms()), 1);
+        let bad = with_count(&batch_of(NO_PID, -1, &["one", "two"], codec, now_ms()), 1);
         broker.connect().produce(topic, bad).error_code
     };
     assert_eq!([code(&plain, Compression::None), code(&plain, Compression::Gzip)], [87, unread]);
@@ -308,7 +308,7 @@ fn relaxed_validation_lets_only_compressed_batches_through_unread() {
 fn a_small_batch_may_decompress_to_many_megabytes() {
     let broker = Broker::start();
     let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(8 << 20));
-    let sent = batch_of(NOBODY, -1, &[&value, "last"], Compression::Zstd, now_ms());
+    let sent = batch_of(NO_PID, -1, &[&value, "last"], Compression::Zstd, now_ms());
     assert!(sent.len() < 8 << 10);
     assert_eq!(client.produce(&topic, with_count(&sent, 3)).error_code, 87);
     assert_eq!(client.produce(&topic, sent).error_code, 0);

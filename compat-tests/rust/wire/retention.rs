@@ -6,7 +6,7 @@ use kafka_protocol::messages::delete_records_request::{DeleteRecordsPartition, D
 use kafka_protocol::records::Compression;
 
 use super::changing::{SET, change};
-use super::client::{Client, NOBODY, batch, batch_of, fresh, now_ms, records_of};
+use super::client::{Client, NO_PID, batch, batch_of, fresh, now_ms, records_of};
 use super::fetching;
 use super::harness::{Broker, is_foreign, until};
 use super::offsets::list;
@@ -44,7 +44,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
     let mut broker = Broker::start();
     let (topic, mut client) = (broker.topic_with(1, &[("retention.ms", "-1")]), broker.connect());
     for time in [1_000, 2_000, 3_000] {
-        let records = batch_of(NOBODY, -1, &["a", "b", "c", "d"], Compression::None, time);
+        let records = batch_of(NO_PID, -1, &["a", "b", "c", "d"], Compression::None, time);
         assert_eq!(client.produce(&topic, records).error_code, 0);
     }
     for (version, offset) in [(0, 2), (1, 3), (2, 6)] {
@@ -62,7 +62,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
         assert_eq!(fetch(client, &topic, 6), (0, 6, 12, Some(4)), "the batch around the start, whole");
     };
     check(&mut client);
-    let part = client.produce(&topic, batch(NOBODY, -1, &["e"]));
+    let part = client.produce(&topic, batch(NO_PID, -1, &["e"]));
     assert_eq!((part.error_code, part.base_offset, part.log_start_offset), (0, 12, 6));
     assert_eq!(delete(&mut client, &topic, 0, -1, 2), (0, 13), "all of it");
     assert_eq!(fetch(&mut client, &topic, 13), (0, 13, 13, None));
@@ -74,7 +74,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
             (13, 1),
             "a crash changes nothing"
         );
-        let part = client.produce(&topic, batch(NOBODY, -1, &["f"]));
+        let part = client.produce(&topic, batch(NO_PID, -1, &["f"]));
         assert_eq!((part.base_offset, part.log_start_offset), (13, 13));
     }
 }
@@ -83,7 +83,7 @@ fn delete_records_advances_the_log_start_in_fetch_list_offsets_and_produce() {
 fn delete_records_reports_errors_per_partition() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
-    let records = || batch(NOBODY, -1, &["a", "b"]);
+    let records = || batch(NO_PID, -1, &["a", "b"]);
     produce(&mut client, &topic, vec![(0, records()), (1, records())], 9);
     let compacted = broker.topic_with(1, &[("cleanup.policy", "compact")]);
     let both = broker.topic_with(1, &[("cleanup.policy", "compact,delete")]);
@@ -135,7 +135,7 @@ fn retaining() -> Option<Broker> {
 
 /// One record of that time, of 300,000 bytes: three make a segment of 1 MiB.
 pub fn large(time: i64) -> Bytes {
-    batch_of(NOBODY, -1, &[&"x".repeat(300_000)], Compression::None, time)
+    batch_of(NO_PID, -1, &[&"x".repeat(300_000)], Compression::None, time)
 }
 
 /// A topic with a record of each of these times. Until all are there everything is kept.

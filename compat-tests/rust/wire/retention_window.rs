@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::changing::{SET, change};
-use super::client::{NOBODY, batch_of, fresh, now_ms};
+use super::client::{NO_PID, batch_of, fresh, now_ms};
 use super::cluster;
 use super::harness::http::page_of;
 use super::harness::{Broker, Cluster, until};
@@ -132,7 +132,7 @@ fn partitions_without_a_committed_offset_have_a_retention_window_but_no_metric_s
     let Some(broker) = started() else { return };
     let (group, time) = (m::GroupId(fresh("group")), now_ms() - HOUR_MS / 2);
     let (topic, mut client) = (broker.topic_with(3, &[("retention.ms", "3600000")]), broker.connect());
-    let records = batch_of(NOBODY, -1, &["a", "b", "c"], Compression::None, time);
+    let records = batch_of(NO_PID, -1, &["a", "b", "c"], Compression::None, time);
     let produced = produce(&mut client, &topic, vec![(0, records.clone()), (1, records)], 9);
     assert!(produced.iter().all(|part| part.error_code == 0), "{produced:?}");
     assert_eq!(delete(&mut client, &topic, 1, 1, 2), (0, 1));
@@ -219,7 +219,7 @@ fn deleted_groups_deleted_topics_and_client_ids_have_no_metric_series() {
     let Some(broker) = started() else { return };
     let mut client = broker.connect().named("one-of-thousands");
     let (topic, group) = (broker.topic(2), m::GroupId(fresh("a \"group\" of")));
-    let records = super::client::batch(super::client::NOBODY, -1, &["a", "b", "c"]);
+    let records = super::client::batch(super::client::NO_PID, -1, &["a", "b", "c"]);
     assert_eq!(client.produce(&topic, records).error_code, 0);
     commit(&broker, &group, &topic, 1);
     let page = || broker.page("/metrics").expect("ours").1;

@@ -8,7 +8,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use uuid::Uuid;
 
-use super::client::{Client, NOBODY, batch, records_of};
+use super::client::{Client, NO_PID, batch, records_of};
 use super::fetching::request;
 use super::harness::{Broker, Cluster, Node, chosen_binary, katomic, until};
 use super::producing::produce;
@@ -82,7 +82,7 @@ impl Session {
 }
 
 fn write(client: &mut Client, topic: &m::TopicName, partition: i32, value: &str) {
-    produce(client, topic, vec![(partition, batch(NOBODY, -1, &[value]))], 9);
+    produce(client, topic, vec![(partition, batch(NO_PID, -1, &[value]))], 9);
 }
 
 #[test]
@@ -308,7 +308,7 @@ fn a_waiting_fetch_session_gets_an_entry_in_all_its_idle_partitions_at_once() {
     let mut session = Session::begin(&broker, &mut client, &topic, 12, &all);
     for end in 1..=20 {
         client.send(&session.request(&[], &[]).with_max_wait_ms(60_000), 12);
-        produce(&mut writer, &topic, all.iter().map(|at| (*at, batch(NOBODY, -1, &["a"]))).collect(), 9);
+        produce(&mut writer, &topic, all.iter().map(|at| (*at, batch(NO_PID, -1, &["a"]))).collect(), 9);
         assert_eq!(told(&client.receive::<m::FetchRequest>(12).unwrap().1).len(), 70);
         session.epoch += 1;
         assert_eq!(session.next(&mut client, &Vec::from_iter(all.iter().map(|at| (*at, end))), &[]), []);

@@ -7,7 +7,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::records::Compression;
 
 use super::changing::{SET, change};
-use super::client::{Client, NOBODY, batch_of, now_ms, records_of};
+use super::client::{Client, NO_PID, batch_of, now_ms, records_of};
 use super::harness::http::asked;
 use super::harness::{Broker, Node, port, until};
 use super::offsets::list;
@@ -28,7 +28,7 @@ fn filled(broker: &Broker, configs: &[(&str, &str)], first_ms: i64) -> m::TopicN
     let topic = broker.topic_with(1, &[configs, &[("segment.bytes", "40000")]].concat());
     let mut client = broker.connect();
     for offset in 0..COUNT {
-        let batch = batch_of(NOBODY, -1, &[&value(offset)], Compression::None, first_ms + 1_000 * offset);
+        let batch = batch_of(NO_PID, -1, &[&value(offset)], Compression::None, first_ms + 1_000 * offset);
         assert_eq!(client.produce(&topic, batch).error_code, 0);
     }
     topic

@@ -16,7 +16,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 
-use super::client::{NOBODY, batch, encode};
+use super::client::{NO_PID, batch, encode};
 use super::harness::{Broker, Node, found, port, until};
 use super::producing::produce;
 use super::transactions::{Producer, transactional_id};
@@ -138,7 +138,7 @@ fn traces_of_produce_and_end_txn_have_a_span_for_each_processing_phase() {
     let Some(broker) = start_traced(&collector.addr, "1") else { return };
     let topic = broker.topic(1);
     let mut client = broker.connect().named("orders");
-    let records = with_traceparent(batch(NOBODY, -1, &["a", "b"]), Compression::Zstd);
+    let records = with_traceparent(batch(NO_PID, -1, &["a", "b"]), Compression::Zstd);
     assert_eq!(client.produce(&topic, records).error_code, 0);
     let spans = collector.trace("the produce", |span| span.name == "Produce");
     assert_stages(&spans);
@@ -210,8 +210,8 @@ fn a_trace_records_the_error_returned_to_the_client() {
     let collector = Collector::start();
     let Some(broker) = start_traced(&collector.addr, "1") else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
-    assert_eq!(produce(&mut client, &topic, vec![(7, batch(NOBODY, -1, &["a"]))], 9)[0].error_code, 3);
-    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
+    assert_eq!(produce(&mut client, &topic, vec![(7, batch(NO_PID, -1, &["a"]))], 9)[0].error_code, 3);
+    assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
     let id = |span: &Span| told(&span.attributes, "kafka.correlation_id");
     let refused = collector.trace("the refused one", |span| span.name == "Produce" && id(span) == "1").remove(0);
     assert_eq!(told(&refused.attributes, "error.type"), "UnknownTopicOrPartition");
@@ -229,7 +229,7 @@ fn a_slow_request_is_traced_even_if_not_sampled() {
     // The slow-request threshold is 1 ms, which a large batch and its fsync eventually exceed.
     let value = "x".repeat(900_000);
     until("a produce took longer than a millisecond and was traced", || {
-        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &[&value])).error_code, 0);
+        assert_eq!(client.produce(&topic, batch(NO_PID, -1, &[&value])).error_code, 0);
         !collector.taken.lock().unwrap().is_empty()
     });
     let root = collector.trace("a slow one", |_| true).remove(0);
@@ -242,7 +242,7 @@ fn an_unreachable_collector_is_logged_and_counted_without_failing_requests() {
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let dropped = "katomic_traces_dropped_total{reason=\"not_taken\"}";
     until("traces were dropped", || {
-        assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["a"])).error_code, 0);
+        assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
         broker.metric(dropped).is_some_and(|dropped| dropped > 0.0)
     });
     assert_eq!(broker.metric("katomic_traces_sent_total"), Some(0.0));

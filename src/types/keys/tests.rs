@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::sample::{HEADER, batch, batch_of, ids, record};
 use super::*;
 
-const NOBODY: (i64, i16) = (-1, -1);
+const NO_PID: (i64, i16) = (-1, -1);
 const MAX: usize = 1 << 20;
 const TOPIC: TopicId = TopicId([1; 16]);
 
@@ -26,7 +26,7 @@ fn a_dedupe_key_is_the_documented_siphash() {
 #[test]
 fn dedupe_keys_are_extracted_from_batches_of_every_codec() {
     for codec in 0..=4 {
-        let sent = batch(NOBODY, -1, false, codec, &["a", "-", "b", "a", "b", "a"]);
+        let sent = batch(NO_PID, -1, false, codec, &["a", "-", "b", "a", "b", "a"]);
         let keys = found(&sent).unwrap().expect("it has keys");
         let (a, b) = (Some(key_of(TOPIC, HEADER, b"a")), Some(key_of(TOPIC, HEADER, b"b")));
         assert_eq!(keys.keys.iter().collect::<Vec<_>>(), [a, None, b, a, b, a], "codec {codec}");
@@ -54,19 +54,19 @@ fn a_null_or_empty_dedupe_header_gives_no_key_and_the_last_header_wins() {
         record(3, b"x", &[(HEADER, Some(b"a")), (HEADER, Some(b"b"))]),
         record(4, b"x", &[(HEADER, Some(b"a")), (HEADER, None)]),
     ];
-    let keys = found(&batch_of(NOBODY, -1, false, 0, &records)).unwrap().expect("one has a key");
+    let keys = found(&batch_of(NO_PID, -1, false, 0, &records)).unwrap().expect("one has a key");
     assert_eq!(keys.keys.iter().flatten().collect::<Vec<_>>(), [key_of(TOPIC, HEADER, b"b")]);
     assert_eq!(keys.keys.get(3), Some(key_of(TOPIC, HEADER, b"b")));
-    assert_eq!(found(&batch(NOBODY, -1, false, 2, &["-", "-"])), Ok(None), "no record has the header");
+    assert_eq!(found(&batch(NO_PID, -1, false, 2, &["-", "-"])), Ok(None), "no record has the header");
 }
 
 #[test]
 fn dedupe_key_extraction_refuses_malformed_or_oversized_batches() {
-    let garbage = crate::types::record_batch::sample::batch(NOBODY, -1, 3, false, b"garbage");
+    let garbage = crate::types::record_batch::sample::batch(NO_PID, -1, 3, false, b"garbage");
     assert_eq!(found(&garbage), Err(KeysFault::Malformed));
-    let skipped = batch_of(NOBODY, -1, false, 0, &[record(0, b"x", &[]), record(2, b"x", &[])]);
+    let skipped = batch_of(NO_PID, -1, false, 0, &[record(0, b"x", &[]), record(2, b"x", &[])]);
     assert_eq!(found(&skipped), Err(KeysFault::Malformed), "a delta is missing");
-    let good = batch(NOBODY, -1, false, 0, &["a", "b"]);
+    let good = batch(NO_PID, -1, false, 0, &["a", "b"]);
     let longer = good.with_records(2, 1_001, &[&good.bytes()[61..], &[0]].concat());
     assert_eq!(found(&longer), Err(KeysFault::Malformed), "bytes follow");
     for cut in 62..good.bytes().len() {
@@ -76,7 +76,7 @@ fn dedupe_key_extraction_refuses_malformed_or_oversized_batches() {
     assert_eq!(SentKeys::of(&good, (TOPIC, HEADER), 1, MAX), Err(KeysFault::TooLarge));
     let zeros = vec![0; MAX];
     for codec in 0..=4 {
-        let large = batch_of(NOBODY, -1, false, codec, &[record(0, &zeros, &[])]);
+        let large = batch_of(NO_PID, -1, false, codec, &[record(0, &zeros, &[])]);
         // An uncompressed batch is read in place, so no limit applies to it.
         assert_eq!(found(&large).err(), (codec != 0).then_some(KeysFault::TooLarge), "codec {codec}");
         assert_eq!(SentKeys::of(&large, (TOPIC, HEADER), 1, MAX + 100), Ok(None), "codec {codec}");
@@ -108,7 +108,7 @@ fn dropping_all_records_of_a_batch_leaves_its_original_header() {
 
 #[test]
 fn dropping_duplicates_keeps_a_batchs_snappy_framing() {
-    let framed = batch(NOBODY, -1, false, 2, &["a", "b"]);
+    let framed = batch(NO_PID, -1, false, 2, &["a", "b"]);
     let records = unpacked_whole(&framed, MAX).unwrap().unwrap();
     let bare = snap::raw::Encoder::new().compress_vec(&records).unwrap();
     let bare = framed.with_records(2, 1_001, &bare);

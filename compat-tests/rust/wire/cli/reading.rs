@@ -3,7 +3,7 @@
 use kafka_protocol::records::Compression;
 
 use super::*;
-use crate::client::{NOBODY, batch_at, now_ms};
+use crate::client::{NO_PID, batch_at, now_ms};
 use crate::producing;
 
 /// 2023-11-14T22:13:20Z.
@@ -14,7 +14,7 @@ fn timed_topic(broker: &Broker) -> m::TopicName {
     let topic = broker.topic_with(1, &[("retention.ms", "-1")]);
     let timed = [("a", THEN), ("b", THEN + 60_000), ("c", THEN + 120_000), ("d", now_ms())];
     for record in timed {
-        let request = producing::request(&topic, vec![(0, batch_at(NOBODY, 0, &[record], Compression::None))]);
+        let request = producing::request(&topic, vec![(0, batch_at(NO_PID, 0, &[record], Compression::None))]);
         assert_eq!(broker.connect().ask(&request, 12).unwrap().responses[0].partition_responses[0].error_code, 0);
     }
     topic

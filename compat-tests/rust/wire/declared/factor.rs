@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::*;
 use crate::changing::{DELETE, SET, change};
-use crate::client::{NOBODY, batch, fresh, records_of};
+use crate::client::{NO_PID, batch, fresh, records_of};
 use crate::cluster::{fetch, produce_somewhere};
 use crate::harness::http::json_page;
 use crate::harness::{Broker, katomic};
@@ -156,7 +156,7 @@ fn a_topic_with_one_replica_survives_that_node_and_health_counts_all_voters() {
         for (least, code) in [("2", 0), ("3", E::NotEnoughReplicas.code())] {
             let topic = name(&fresh("declared"));
             assert_eq!(client.create_topic(topic_with(&topic, 1, 1, &[("min.insync.replicas", least)])), 0);
-            let request = producing::request(&topic, vec![(0, batch(NOBODY, -1, &["a"]))]).with_acks(-1);
+            let request = producing::request(&topic, vec![(0, batch(NO_PID, -1, &["a"]))]).with_acks(-1);
             assert_eq!(client.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code, code);
         }
     });

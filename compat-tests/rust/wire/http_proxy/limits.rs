@@ -3,7 +3,7 @@
 use kafka_protocol::records::Compression;
 
 use super::*;
-use crate::client::{NOBODY, batch_of, now_ms};
+use crate::client::{NO_PID, batch_of, now_ms};
 
 #[test]
 fn a_wrong_request_gets_its_code_and_reason_and_writes_nothing() {
@@ -45,7 +45,7 @@ fn a_wrong_request_gets_its_code_and_reason_and_writes_nothing() {
 fn unread_responses_from_a_highly_compressed_batch_take_bounded_memory_and_delay_no_small_request() {
     let Some((broker, proxy)) = start(&[]) else { return };
     let (large, small, megabyte) = (broker.topic(1), broker.topic(1), format!("\"{}\"", "x".repeat(1 << 20)));
-    let records = batch_of(NOBODY, -1, &[megabyte.as_str(); 40], Compression::Zstd, now_ms());
+    let records = batch_of(NO_PID, -1, &[megabyte.as_str(); 40], Compression::Zstd, now_ms());
     assert_eq!(broker.connect().produce(&large, records).error_code, 0);
     let line = format!("GET /topics/{}/partitions/0/records?offset=0&max_bytes=999999999", large.as_str());
     let before = broker.resident_bytes().unwrap();

@@ -3,7 +3,7 @@
 use kafka_protocol::records::Compression;
 
 use super::*;
-use crate::client::{NOBODY, batch, batch_of, now_ms, records_of};
+use crate::client::{NO_PID, batch, batch_of, now_ms, records_of};
 use crate::fetching::fetch_bytes;
 
 #[test]
@@ -57,7 +57,7 @@ fn a_request_is_split_at_the_batch_limit_and_each_refused_record_has_kafkas_erro
 fn a_fetch_starts_and_ends_inside_a_compressed_batch() {
     let Some((broker, proxy)) = start(&[]) else { return };
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
-        let (topic, records) = (broker.topic(1), batch_of(NOBODY, -1, &["0", "1", "2", "3"], codec, now_ms()));
+        let (topic, records) = (broker.topic(1), batch_of(NO_PID, -1, &["0", "1", "2", "3"], codec, now_ms()));
         broker.connect().produce(&topic, records);
         assert_eq!(column(&proxy.fetch(&topic, "offset=1&max_bytes=2", JSON).ok(), "value"), json!([1, 2]));
     }
@@ -82,7 +82,7 @@ fn a_fetch_passes_compacted_offsets_without_a_wait() {
 fn a_json_fetch_stops_before_a_value_that_is_not_json_and_then_names_its_offset() {
     let Some((broker, proxy)) = start(&[]) else { return };
     let topic = broker.topic(1);
-    let records = batch(NOBODY, -1, &["0", r#"1,"offset":9"#, &"[".repeat(500_000), "3"]);
+    let records = batch(NO_PID, -1, &["0", r#"1,"offset":9"#, &"[".repeat(500_000), "3"]);
     broker.connect().produce(&topic, records);
     assert_eq!(column(&proxy.fetch(&topic, "offset=0", JSON).ok(), "value"), json!([0]));
     for offset in [1, 2] {

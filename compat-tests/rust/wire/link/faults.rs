@@ -4,7 +4,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::mock::Hook;
 use super::*;
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 
 #[test]
 fn a_source_that_was_truncated_and_has_grown_again_stops_the_partition_until_its_mirror_is_deleted() {
@@ -103,7 +103,7 @@ fn malformed_responses_show_in_the_status_and_harm_neither_the_node_nor_its_othe
         data.log("in", 0).write(&["new"]);
         drop(data);
         linked.await_status("blockers", reason);
-        assert_eq!(linked.node.connect().produce(&name("OWN"), batch(NOBODY, -1, &["v"])).error_code, 0);
+        assert_eq!(linked.node.connect().produce(&name("OWN"), batch(NO_PID, -1, &["v"])).error_code, 0);
     }
     linked.source.data().hook = None;
     linked.await_round();

@@ -17,7 +17,7 @@ use kafka_protocol::protocol::{Encodable, Request, StrBytes, decode_request_head
 use kafka_protocol::records::{Compression, Record};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::client::{NOBODY, Writer, batch, encode, record};
+use crate::client::{NO_PID, Writer, batch, encode, record};
 use crate::harness::port;
 use crate::requests::text;
 
@@ -57,7 +57,7 @@ impl Log {
     }
 
     pub fn write(&mut self, values: &[&str]) -> i64 {
-        self.push(&batch(NOBODY, -1, values))
+        self.push(&batch(NO_PID, -1, values))
     }
 
     /// Writes a record in a producer's transaction.

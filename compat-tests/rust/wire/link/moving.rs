@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::*;
 use crate::changing::{SET, change};
-use crate::client::{NOBODY, batch, now_ms};
+use crate::client::{NO_PID, batch, now_ms};
 use crate::compacting::keyed;
 use crate::send_order::{SEND, Sender};
 use crate::{atomic, members, registry, retention};
@@ -38,7 +38,7 @@ fn a_service_moves_from_three_katomic_nodes_although_their_leader_is_killed() {
         (read(&mut client, &topic).join(" "), members::committed(&mut client, &group("g"), &topic)),
         ("0:a 4:b".into(), (0, 5))
     );
-    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["c"])).base_offset, 6);
+    assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["c"])).base_offset, 6);
     assert!(command(admin, CREATE).unwrap_err().contains("delete that first"));
     command(admin, "delete").unwrap();
     assert!(command(admin, "status").unwrap_err().contains("has no link"));
@@ -73,7 +73,7 @@ fn clients_cannot_change_a_mirror_or_create_a_topic_of_the_link() {
     let Some(linked) = Linked::start(&[&listener], |source| _ = source.log("in", 0).write(&["a"])) else { return };
     linked.await_round();
     let (mut client, topic, refused) = (linked.node.connect(), name("in"), E::PolicyViolation.code());
-    assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["b"])).error_code, refused);
+    assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["b"])).error_code, refused);
     let mut producer = Sender::new(&linked.node, true).producer;
     assert_eq!(producer.produce(&topic, batch(producer.writer, 0, &["b"]), 12).0, refused);
     let reply = atomic::post(&http, &[], &json!({ "records": [{ "topic": "in", "value": "b" }] }).to_string()).unwrap();

@@ -4,7 +4,7 @@ use kafka_protocol::records::Compression;
 
 use super::mock::Mock;
 use super::*;
-use crate::client::{NOBODY, batch, batch_of, now_ms, patched};
+use crate::client::{NO_PID, batch, batch_of, now_ms, patched};
 use crate::compacting::keyed;
 use crate::send_order::Sender;
 
@@ -23,7 +23,7 @@ fn batches_keep_their_offsets_and_bytes_and_no_filler_is_served_from_memory_or_f
             log.finish(1, true);
         }
         // It has LogAppendTime, and a time that is long ago.
-        log.push(&patched(&batch_of(NOBODY, -1, &["c"], Compression::Gzip, 5), 22, &[1 | 8]));
+        log.push(&patched(&batch_of(NO_PID, -1, &["c"], Compression::Gzip, 5), 22, &[1 | 8]));
         log.end += 1_000;
         log.write(&["d", "e"]);
         source.set("in", "message.timestamp.type", "LogAppendTime");
@@ -129,7 +129,7 @@ fn a_mirror_follows_the_sources_retention_and_counts_what_a_paused_link_has_miss
 fn a_throttled_source_makes_the_link_wait_and_an_empty_batch_at_the_end_becomes_a_marker() {
     let prepare = |source: &mut Data| {
         source.log("in", 0).write(&["a"]);
-        let emptied = &batch(NOBODY, -1, &["gone", "gone"])[..61];
+        let emptied = &batch(NO_PID, -1, &["gone", "gone"])[..61];
         let emptied = patched(&[&emptied[..8], &49_i32.to_be_bytes(), &emptied[12..]].concat().into(), 57, &[0; 4]);
         source.log("in", 0).push(&emptied);
         source.batches_max = Some(0);

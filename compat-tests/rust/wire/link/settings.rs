@@ -4,14 +4,14 @@ use kafka_protocol::records::Compression;
 
 use super::*;
 use crate::changing::{SET, change};
-use crate::client::{NOBODY, batch_of, now_ms};
+use crate::client::{NO_PID, batch_of, now_ms};
 use crate::settings::described;
 
 const DAY_MS: i64 = 86_400_000;
 
 #[test]
 fn records_that_are_overdue_at_a_promotion_stay_until_the_retention_is_lowered() {
-    let old = batch_of(NOBODY, -1, &["v"; 100], Compression::None, now_ms() - 30 * DAY_MS);
+    let old = batch_of(NO_PID, -1, &["v"; 100], Compression::None, now_ms() - 30 * DAY_MS);
     let prepare = |source: &mut Data| {
         source.log("in", 0).push(&old);
         source.set("in", "retention.ms", "604800000");
@@ -62,7 +62,7 @@ fn each_setting_of_the_source_is_followed_or_named() {
     linked.source.data().set("in", "segment.ms", "123456");
     let (advice, mut client) = (linked.run("promote").unwrap(), linked.node.connect());
     for (days, is_accepted) in [(1, true), (3, false)] {
-        let ahead = batch_of(NOBODY, -1, &["v"], Compression::None, now_ms() + days * DAY_MS);
+        let ahead = batch_of(NO_PID, -1, &["v"], Compression::None, now_ms() + days * DAY_MS);
         assert_eq!(client.produce(&name("in"), ahead).error_code == 0, is_accepted);
     }
     for (setting, value) in followed.into_iter().chain([("segment.bytes", "7000000")]) {

@@ -187,12 +187,12 @@ fn segments_evicted_at_feature_level_1_return_to_disk_when_tiering_is_turned_off
 #[test]
 #[ignore = "takes minutes; the stage audit-200000 of scripts/test.sh runs it"]
 fn an_audit_of_200_000_segments_takes_less_than_200_mib() {
-    use crate::client::{NOBODY, batch};
+    use crate::client::{NO_PID, batch};
     let mut site = Site::new();
     site.start(0, BOTH, &[0]);
     site.create_topic(ORDERS.0, TIERED);
     site.grow_topic(ORDERS.0, 200);
-    let (topic, record) = (name(ORDERS.0), batch(NOBODY, -1, &[&"0".repeat(800)]));
+    let (topic, record) = (name(ORDERS.0), batch(NO_PID, -1, &[&"0".repeat(800)]));
     let segments: i64 = std::env::var("AUDIT_SEGMENTS").map_or(200_000, |count| count.parse().unwrap());
     assert_eq!(segments % 200, 0, "every partition gets the same number of segments");
     for offset in 0..=segments / 200 {

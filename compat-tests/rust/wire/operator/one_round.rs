@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::load::{State, keyed};
 use super::walk::Partition;
-use crate::client::{Client, NOBODY, Writer};
+use crate::client::{Client, NO_PID, Writer};
 use crate::harness::found;
 use crate::requests::{init_of, name};
 use crate::transactions::txn_commit_of;
@@ -174,7 +174,7 @@ impl State {
         let (client, commit) = self.sessions.fused.as_mut()?;
         let mut is_fused = true;
         for of in self.written.keys() {
-            is_fused &= produce(client, *of, (NOBODY, -1), self.number)? < 0;
+            is_fused &= produce(client, *of, (NO_PID, -1), self.number)? < 0;
         }
         let offset = OffsetCommitRequestPartition::default().with_committed_offset(self.number as i64);
         commit.topics = vec![OffsetCommitRequestTopic::default().with_name(name(SOURCE)).with_partitions(vec![offset])];

@@ -7,7 +7,7 @@ use super::losses::{BOTH, ORDERS};
 use super::site::Site;
 use super::walk::Cluster;
 use super::walk::steps::TIERED;
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 use crate::harness::until;
 use crate::requests::name;
 
@@ -95,7 +95,7 @@ fn an_interrupted_topic_restore_blocks_other_clients_until_a_second_run_finishes
     site.restart(BOTH);
     site.must("quota set --for-user ANONYMOUS producer_byte_rate=1000000000");
     assert!(site.listed(("large", 0), -1) < 10);
-    assert_ne!(site.client().produce(&name("large"), batch(NOBODY, -1, &["1"])).error_code, 0);
+    assert_ne!(site.client().produce(&name("large"), batch(NO_PID, -1, &["1"])).error_code, 0);
     let fetched = site.client().ask(&crate::fetching::request(&name("large"), &[(0, 10)]), 11).unwrap();
     let error = kafka_protocol::ResponseError::try_from_code(fetched.responses[0].partitions[0].error_code);
     assert!(error.is_some_and(|error| error.is_retriable()), "a consumer at the old end gets {error:?}");

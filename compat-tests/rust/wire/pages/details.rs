@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{columns, encoded};
 use crate::cli::open_transaction;
-use crate::client::{Client, NOBODY, batch, fresh};
+use crate::client::{Client, NO_PID, batch, fresh};
 use crate::cluster;
 use crate::harness::http::json_page;
 use crate::harness::{Broker, Cluster, Node, until};
@@ -42,7 +42,7 @@ fn the_status_page_shows_topic_details_but_hides_values_of_unknown_settings() {
     let Some(broker) = Broker::own(&["log.retention.ms=7200000"]) else { return };
     let topic = broker.topic_with(2, &[("retention.bytes", "5000000"), ("redpanda.token", "hunter2")]);
     let mut client = broker.connect();
-    producing::produce(&mut client, &topic, vec![(1, batch(NOBODY, -1, &["a", "b", "c"]))], 9);
+    producing::produce(&mut client, &topic, vec![(1, batch(NO_PID, -1, &["a", "b", "c"]))], 9);
     commit(&mut client, "near", &topic, &[(1, 2)]);
     commit(&mut client, "far", &topic, &[(0, 0), (1, 0)]);
     commit(&mut client, "elsewhere", &broker.topic(1), &[(0, 0)]);
@@ -79,7 +79,7 @@ fn the_status_page_shows_topic_details_but_hides_values_of_unknown_settings() {
 fn the_status_page_shows_members_and_partition_lag_for_both_group_protocols() {
     let Some(broker) = Broker::own(&["group.initial.rebalance.delay.ms=0"]) else { return };
     let (topic, mut client) = (broker.topic(3), broker.connect().named("reader"));
-    let records = vec![(0, batch(NOBODY, -1, &["a", "b"])), (1, batch(NOBODY, -1, &["a", "b", "c"]))];
+    let records = vec![(0, batch(NO_PID, -1, &["a", "b"])), (1, batch(NO_PID, -1, &["a", "b", "c"]))];
     producing::produce(&mut client, &topic, records, 9);
     commit(&mut client, "classic", &topic, &[(0, 1), (1, i64::MIN)]);
     let member = join(&mut client, &group_id("classic"), &topic, &[0, 2, 99]);

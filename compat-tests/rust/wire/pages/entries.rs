@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::columns;
 use crate::changing::{SET, change};
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 use crate::harness::{Broker, katomic, until};
 use crate::members;
 use crate::requests::TOPIC;
@@ -41,7 +41,7 @@ fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
                 assert_eq!(producer.produce(topic, batch(producer.writer, sequence, &["secret"; 2]), 11).0, 0);
             }
             // This record is written before the transaction's, though it is sent after them.
-            broker.connect().produce(second, batch(NOBODY, -1, &["secret"]));
+            broker.connect().produce(second, batch(NO_PID, -1, &["secret"]));
             stage_offset(&mut producer, &group, first, 7 + i64::from(round));
             assert_eq!(producer.end(commits, 3).error_code, 0);
         }
@@ -72,7 +72,7 @@ fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
     }
     let other = broker.topic(1);
     for _ in 0..120 {
-        client.produce(&other, batch(NOBODY, -1, &["a"]));
+        client.produce(&other, batch(NO_PID, -1, &["a"]));
     }
     assert_eq!(producer.end(true, 3).error_code, 0);
     let mut page = entries(&broker, "");
@@ -104,7 +104,7 @@ fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
         assert_eq!(producer.end(true, 3).error_code, 0);
     }
     for _ in 0..30 {
-        client.produce(&topic, batch(NOBODY, -1, &[&value]));
+        client.produce(&topic, batch(NO_PID, -1, &[&value]));
     }
     until("the oldest batch has left the tail", || {
         let seen = entries(&broker, &format!("q={}", topic.as_str()));
@@ -130,7 +130,7 @@ fn status_page_log_entries_hide_users_and_config_values_and_tolerate_deleted_top
     let users = vec![user.with_salted_password(vec![2; 32].into())];
     let response = client.ask(&m::AlterUserScramCredentialsRequest::default().with_upsertions(users), 0);
     assert_eq!(response.expect("an answer").results[0].error_code, 0);
-    client.produce(&topic, batch(NOBODY, -1, &["hunter4"]));
+    client.produce(&topic, batch(NO_PID, -1, &["hunter4"]));
     assert!(katomic("topic delete").args([&topic, "--bootstrap", broker.addr()]).run().is_ok);
     let seen = entries(&broker, "");
     let kinds: Vec<_> = (0..5).map(|row| seen["rows"][row]["kind"].clone()).collect();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use super::topic::{COMPACTS_AT_ONCE, await_compaction};
 use super::*;
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 
 /// Ends the writers, also if the test fails.
 struct Stop<'a>(&'a AtomicBool);
@@ -133,7 +133,7 @@ fn a_node_that_installs_a_checkpoint_drops_a_schema_whose_tombstone_it_never_saw
     assert_eq!(["kept", "gone"].map(|name| register(&cluster.nodes[lagging].http, name, name)), [1, 2]);
     let running = [leader, (leader + 1) % 3 + 1];
     let fill = |batches| {
-        let request = crate::producing::request(&filler, vec![(0, batch(NOBODY, -1, &[&"x".repeat(900_000)]))]);
+        let request = crate::producing::request(&filler, vec![(0, batch(NO_PID, -1, &[&"x".repeat(900_000)]))]);
         let takes = |node: &usize| {
             let response = cluster.connect(*node).and_then(|mut client| client.ask(&request, 9));
             response.is_some_and(|it| it.responses[0].partition_responses[0].error_code == 0)

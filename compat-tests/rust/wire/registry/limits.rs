@@ -6,7 +6,7 @@ use std::time::Instant;
 use base64::Engine;
 
 use super::*;
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 
 fn typed(format: &str, schema: &str) -> Value {
     json!({ "schemaType": format, "schema": schema })
@@ -117,7 +117,7 @@ fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_
         let costly = scope.spawn(|| node.send("POST /subjects/s/versions", &doubling("integer")));
         until("the comparison ends", || {
             let sent = Instant::now();
-            assert_eq!(client.produce(&topic, batch(NOBODY, -1, &["v"])).error_code, 0);
+            assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["v"])).error_code, 0);
             assert_eq!(node.send("GET /subjects", "").ok(), json!(["s"]));
             times.push(sent.elapsed());
             costly.is_finished()

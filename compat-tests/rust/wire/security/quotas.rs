@@ -3,12 +3,12 @@
 use std::time::{Duration, Instant};
 
 use super::*;
-use crate::client::{NOBODY, batch};
+use crate::client::{NO_PID, batch};
 use crate::{fetching, producing};
 
 /// Sends 20,000 bytes, and returns the throttle time.
 fn produce(client: &mut Client) -> i32 {
-    let request = producing::request(&name("t"), vec![(0, batch(NOBODY, 0, &[&"v".repeat(20_000)]))]);
+    let request = producing::request(&name("t"), vec![(0, batch(NO_PID, 0, &[&"v".repeat(20_000)]))]);
     let response = client.ask(&request, 12).unwrap();
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     response.throttle_time_ms
@@ -72,7 +72,7 @@ fn an_address_gets_no_more_connections_than_its_limit() {
 fn a_fetch_response_is_capped_at_ten_seconds_of_the_clients_quota() {
     let node = Secured::start(&[]);
     node.run("topic create t -p 20; quota set --client-id slow consumer_byte_rate=10_000");
-    let batches = (0..20).map(|partition| (partition, batch(NOBODY, 0, &[&"v".repeat(19_000)])));
+    let batches = (0..20).map(|partition| (partition, batch(NO_PID, 0, &[&"v".repeat(19_000)])));
     node.log_in("admin").ask(&producing::request(&name("t"), batches.collect()), 12).unwrap();
     let request = fetching::request(&name("t"), &(0..20).map(|partition| (partition, 0)).collect::<Vec<_>>());
     let fetched = node.log_in("admin").named("slow").ask(&request, 12).unwrap();

@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::changing::{SET, change};
-use super::client::{Client, NOBODY, batch, batches_of, committed_of};
+use super::client::{Client, NO_PID, batch, batches_of, committed_of};
 use super::harness::{Broker, Cluster, found, katomic, until};
 use super::requests::{BROKER, LATEST, TOPIC};
 use super::transactions::{Producer, transactional_id};
@@ -86,7 +86,7 @@ fn await_ends(client: &mut Client, topic: &m::TopicName, ends: (i64, i64)) {
 }
 
 fn plain(client: &mut Client, topic: &m::TopicName, value: &str) -> i64 {
-    client.produce(topic, batch(NOBODY, -1, &[value])).base_offset
+    client.produce(topic, batch(NO_PID, -1, &[value])).base_offset
 }
 
 /// A producer of either transaction protocol that writes to first partitions.

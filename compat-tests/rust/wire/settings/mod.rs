@@ -10,7 +10,7 @@ mod topics;
 
 use kafka_protocol::messages as m;
 
-use super::client::{Client, NOBODY, batch};
+use super::client::{Client, NO_PID, batch};
 use super::requests::init_of;
 pub use cluster_wide::put;
 
@@ -21,7 +21,7 @@ pub fn described(client: &mut Client, kind: i8, name: &str, setting: &str) -> St
 
 /// Produces one record without a key.
 fn produced(client: &mut Client, topic: &m::TopicName, value: &str) -> m::produce_response::PartitionProduceResponse {
-    client.produce(topic, batch(NOBODY, -1, &[value]))
+    client.produce(topic, batch(NO_PID, -1, &[value]))
 }
 
 /// Returns the error code for a producer that asks for this transaction timeout.

@@ -5,7 +5,7 @@ use kafka_protocol::messages as m;
 
 use super::{described, produced};
 use crate::changing::{SET, change};
-use crate::client::{NOBODY, batch, records_of};
+use crate::client::{NO_PID, batch, records_of};
 use crate::cluster::{fetch, produce_somewhere};
 use crate::fetching::read_all;
 use crate::harness::{Broker, Cluster, katomic, until};
@@ -97,7 +97,7 @@ fn min_insync_replicas_refuses_acks_all_while_too_few_nodes_are_in_sync() {
     produce_somewhere(&cluster, &topic, "all three voters are enough");
     cluster.kill(cluster.await_leader() % 3 + 1);
     let code = |acks| {
-        let request = request(&topic, vec![(0, batch(NOBODY, -1, &["a"]))]).with_acks(acks);
+        let request = request(&topic, vec![(0, batch(NO_PID, -1, &["a"]))]).with_acks(acks);
         let response = cluster.connect(cluster.await_leader())?.ask(&request, 9)?;
         let part = &response.responses[0].partition_responses[0];
         Some((part.error_code, part.error_message.as_ref().map(ToString::to_string)))
