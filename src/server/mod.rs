@@ -281,7 +281,7 @@ async fn serve_clients(
     crate::net::hold(&sockets, ready).await;
     // A new node knows the cluster's state only now.
     security.protections.check(&api.log).map_err(std::io::Error::other)?;
-    spawn_boxed(security.protections.clone().record(api.log.clone()));
+    spawn_boxed(security.protections.clone().record(api.log.clone(), config.data_dir.clone()));
     of_http.get_or_init(|| api.clone());
     crate::link::start(api.clone(), security.settings.link.clone(), stopping.clone())?;
     if config.is_redpanda_start {

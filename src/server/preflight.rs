@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use rustix::fs::Access;
 
+use super::protections::{Protections, Sources};
 use super::{ServerError, options, upkeep};
 use crate::config::Config;
 use crate::config::address::Address;
@@ -18,8 +19,9 @@ use crate::disk::{Disk, RealDisk};
 use crate::tls::PeerTransport;
 
 /// Returns the problems of the addresses, the data directory and the store.
-pub(crate) fn problems(config: &Config) -> Vec<String> {
-    let mut problems = of_addresses(config);
+pub(crate) fn problems(config: &Config, sources: &Sources) -> Vec<String> {
+    let (security, _) = Security::examine(config);
+    let mut problems = of_addresses(config, &security);
     match usable_dir(&config.data_dir) {
         Err(source) => problems.push(ServerError::DataDir { path: config.data_dir.clone(), source }.to_string()),
         Ok(dir) => {
@@ -27,6 +29,7 @@ pub(crate) fn problems(config: &Config) -> Vec<String> {
             let node_id = config.is_node_id_given.then_some(config.node_id);
             problems.extend(crate::log::start::check_directory(&disk, &dir, node_id).err().map(|it| it.to_string()));
             problems.extend(upkeep::recall_subjects(&PeerTransport::default(), &dir).err().map(|it| it.to_string()));
+            problems.extend(Protections::of(config, &security, sources).check_copy(&dir).err());
             problems.extend(options::archiving(&config.settings.store, &dir).err());
         }
     }
@@ -69,8 +72,7 @@ impl Bound<'_> {
 }
 
 /// Goes through the addresses in the order in which the node binds them.
-fn of_addresses(config: &Config) -> Vec<String> {
-    let (security, _) = Security::examine(config);
+fn of_addresses(config: &Config, security: &Security) -> Vec<String> {
     let mut all = vec![("admin", &config.admin_addr)];
     all.extend(config.listeners.iter().map(|listener| ("kafka", &listener.address)));
     all.extend(config.listens_for_peers.then_some(("rpc", &config.rpc_addr)));

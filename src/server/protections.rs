@@ -4,8 +4,10 @@
 //! that it has had, unless a setting turns that off by name. A new node must have what all others have.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::upkeep::{load, save};
 use crate::config::Config;
 use crate::config::security::Security;
 use crate::log::Log;
@@ -13,6 +15,8 @@ use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::configs::{Configs, LEADER_DEFAULT};
 
 const RETRY_EVERY: Duration = Duration::from_millis(100);
+/// A copy of this node's record for `config check`, which cannot open the log.
+const COPY_FILE: &str = "protections.json";
 
 /// Each protection, Redpanda's properties for it, and the setting with the value that turns it off.
 const ALL: [(&str, &[&str], &str, &str); 3] = [
@@ -47,6 +51,10 @@ fn prefix() -> String {
 
 fn recorded(configs: &Configs, node: u64) -> Option<&str> {
     configs.get(&format!("{}{node}", prefix()))
+}
+
+fn copy_in(data_dir: &Path) -> Option<String> {
+    load(&data_dir.join(COPY_FILE)).ok().flatten()
 }
 
 impl Protections {
@@ -93,6 +101,15 @@ impl Protections {
             // A restored node has the records of the old cluster's members.
             records = configs.values_below(&prefix());
         }
+        self.check_records(&records)
+    }
+
+    /// Fails if this node lacks a protection of its last start. A start ignores the copy, so it may be unreadable.
+    pub fn check_copy(&self, data_dir: &Path) -> Result<(), String> {
+        self.check_records(copy_in(data_dir).as_deref().as_slice())
+    }
+
+    fn check_records(&self, records: &[&str]) -> Result<(), String> {
         let is_expected =
             |name: &str| !records.is_empty() && records.iter().all(|all| all.split(' ').any(|it| it == name));
         let lost = self.unsaid.iter().filter(|(name, _)| is_expected(name));
@@ -109,7 +126,7 @@ impl Protections {
     }
 
     /// Records this node's protections, and warns of those that it has dropped.
-    pub async fn record(self, log: Log) {
+    pub async fn record(self, log: Log, data_dir: PathBuf) {
         let (node, own) = (log.status().node_id, self.own.join(" "));
         let read = || log.read(|machine| recorded(machine.configs(), node).map(str::to_owned));
         let before = read().unwrap_or_default();
@@ -127,6 +144,12 @@ impl Protections {
             ConfigChange { resource: ConfigResource::Broker, name: format!("{}{node}", prefix()), value: Some(own) };
         while is_in_use && read() != change.value && log.change_configs(vec![change.clone()]).await.is_err() {
             tokio::time::sleep(RETRY_EVERY).await;
+        }
+        let record = change.value.filter(|_| is_in_use);
+        if copy_in(&data_dir) != record
+            && let Err(error) = tokio::task::block_in_place(|| save(&data_dir.join(COPY_FILE), &record))
+        {
+            tracing::warn!(%error, file = COPY_FILE, "cannot save this node's protections for `config check`");
         }
     }
 }

@@ -65,7 +65,7 @@ pub(in crate::cli) fn run(
     resolved.config.warn_of_traps();
     let mut problems = resolved.all_problems();
     if resolved.findings.problems.is_empty() {
-        problems.extend(crate::server::preflight::problems(&resolved.config));
+        problems.extend(crate::server::preflight::problems(&resolved.config, &resolved.sources));
     }
     problems.iter().for_each(|problem| warn(problem));
     // With a problem, defaults stand in for values, and would describe a node that never runs.

@@ -69,17 +69,20 @@ fn retention_removed_from_the_config_file_stays_in_effect_until_it_is_set_again(
 }
 
 #[test]
-fn removing_sasl_from_the_config_file_fails_startup_and_names_the_override_flag() {
+fn removing_sasl_from_the_config_file_fails_the_check_and_the_start_and_names_the_override_flag() {
     let (mut site, words) = (Site::new(), "serve --config node.toml");
     site.with_file("node.toml", Some("[set]\nlistener.security.protocol.map = 'SASL_PLAINTEXT'"), words);
     assert!(!site.is_open());
-    until("the login is recorded", || {
-        site.page(0, "/v1/overview/entries").is_some_and(|page| page.contains("protections"))
-    });
+    let check = |site: &Site, flags: &str| site.run(&format!("config check --data-dir data-0 {flags}"));
+    until("the login is recorded", || check(&site, "").is_err());
+    check(&site, "--config node.toml").unwrap();
     site.with_file("node.toml", Some(""), words);
     until("the node stops", || site.machines[0].has_failed());
     let flag = "--set listener.security.protocol.map=PLAINTEXT";
     assert!(site.machines[0].log().contains(flag), "{}", site.machines[0].log());
+    assert!(check(&site, "--config node.toml").unwrap_err().contains(flag));
+    check(&site, flag).unwrap();
     site.launch(0, &format!("{words} {flag}"));
     assert!(site.is_open());
+    until("the flag is no longer needed", || check(&site, "").is_ok());
 }
