@@ -66,7 +66,19 @@ impl StartProperties {
                 names::Meaning::Alias(own) => !Settings::is_secret(own),
                 _ => matches!(meaning.accepts(&text), Ok(Accepted::Holds(_))),
             });
-            holds && !value.is_object() && !is_secret(name) && !OF_ONE_NODE.contains(name)
+            holds && !self.has_secret(name) && !OF_ONE_NODE.contains(name)
+        })
+    }
+
+    /// Returns whether the node got a property that is a secret or may contain one, as a section or a URL may.
+    pub fn has_secret(&self, name: &str) -> bool {
+        let may_contain = |value: &Value| {
+            value.is_object() || value.as_str().is_some_and(|text| text.contains("://") && text.contains(['@', '?']))
+        };
+        self.0.get(name).filter(|value| !value.is_null()).is_some_and(|value| {
+            is_secret(name)
+                || ["key", "token", "jaas.config"].iter().any(|end| name.ends_with(end))
+                || value.as_array().into_iter().flatten().chain([value]).any(may_contain)
         })
     }
 }

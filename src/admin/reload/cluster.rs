@@ -178,7 +178,12 @@ fn read(given: &str, value: Option<&Value>, present: &Present) -> Result<(String
 }
 
 /// Returns whether a property is already as asked: the node has that value, or was started with it.
+///
+/// A secret is never compared, because the response would confirm a guess.
 fn is_unchanged(given: &str, value: &Value, Present { configs, settings, .. }: &Present) -> bool {
+    if settings.others.at_start.has_secret(given) {
+        return false;
+    }
     let (name, new) = names::renamed(BROKER_NAMES, given, &text(value));
     let is_as_started =
         settings.others.at_start.0.get(given).is_some_and(|old| old == value || text(old) == text(value));
@@ -196,10 +201,17 @@ fn validate(body: &[u8], present: &Present) -> Result<Changes, Failure> {
         return Err(bad(&format!("a request may name {NAMES_MAX} settings")));
     }
     let (mut changes, mut errors) = (Changes::new(), Map::new());
+    // Jobs send all of `.bootstrap.yaml`, including what only a start can change.
+    let at_start = &present.settings.others.at_start;
+    let is_job = upsert.iter().any(|(name, value)| at_start.0.contains_key(name) && is_unchanged(name, value, present));
     let removed = remove.into_iter().map(|name| (name, None));
     for (given, value) in removed.chain(upsert.into_iter().map(|(name, value)| (name, Some(value)))) {
         let result = read(&given, value.as_ref(), present);
-        // Jobs send all of `.bootstrap.yaml`, including what only a start can change.
+        let is_followed = result.is_ok() && !matches!(names::meaning(BROKER_NAMES, &given), Some(Meaning::Holds(_)));
+        if is_job && value.is_some() && !is_followed && at_start.has_secret(&given) {
+            tracing::warn!(property = given, "a request's secret is skipped, and that of the node's start stays");
+            continue;
+        }
         if result.is_err() && value.is_some_and(|value| is_unchanged(&given, &value, present)) {
             continue;
         }

@@ -143,7 +143,8 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
         "kafka_connection_rate_limit": 1000, "storage_min_free_bytes": 1024, "compacted_log_segment_size": 7,
         "cloud_storage_api_endpoint": port(), "cloud_storage_access_key": "hunter1", "license_key": "hunter3",
         "cloud_storage_secret_key": "hunter2", "tls_min_version": "v1.3", "data_transforms_enabled": true,
-        "of_a_later_redpanda": 1,
+        "of_a_later_redpanda": 1, "iceberg_rest_catalog_token": "hunter6",
+        "iceberg_rest_catalog_endpoint": "http://ann:hunter7@localhost",
     });
     let folder = Folder::with("rpk: {kafka_api: {sasl: {password: hunter4}}}").and(".bootstrap.yaml", &all.to_string());
     let Some(broker) = folder.start(START) else { return };
@@ -159,7 +160,7 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
         ("cloud_storage_disable_tls", json!(false), 200),
         ("storage_min_free_bytes", json!(2048), 400),
         ("kafka_connection_rate_limit", json!(999), 400),
-        ("cloud_storage_secret_key", json!("other"), 400),
+        ("cloud_storage_secret_key", json!("hunter8"), 200),
         ("tls_min_version", json!("v1.2"), 400),
         ("of_a_later_redpanda", json!(2), 400),
     ] {
@@ -169,6 +170,13 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
         let only = if status == 200 { "config_version" } else { name };
         assert!(code == status && body.as_object().unwrap().keys().eq([only]), "{name}: {body}");
     }
+    let secrets = ["cloud_storage_access_key", "cloud_storage_secret_key", "license_key"].map(|it| json!({ it: all[it] }));
+    for right in secrets.into_iter().chain([json!({ "rpk": { "kafka_api": { "sasl": { "password": "hunter4" } } } })]) {
+        let wrong: Value = right.to_string().replace("hunter", "guess").parse().unwrap();
+        let [right, wrong] = [right, wrong].map(|guess| put(admin, &json!({ "upsert": guess })));
+        assert!(right.0 == 400 && right == wrong, "{right:?}, {wrong:?}");
+    }
+    assert!(broker.log().contains("secret is skipped") && !broker.json("/v1/cluster_config").to_string().contains("hunter"));
     let stored = broker.json("/v1/cluster_config?include_defaults=false");
     assert!(stored["log_retention_ms"] == 5 && stored["storage_min_free_bytes"].is_null(), "{stored}");
     for (query, status) in
