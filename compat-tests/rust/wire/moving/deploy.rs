@@ -1,7 +1,5 @@
 //! What Redpanda's Helm chart, Testcontainers and entry scripts ask of a node. `docker/setups/run.sh` runs them whole.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -104,7 +102,11 @@ fn a_node_waits_for_the_second_file_of_testcontainers() {
     let folder = Folder::with("rack: of-image").and(".bootstrap.yaml", marked);
     std::thread::scope(|scope| {
         let rack = scope.spawn(|| folder.value(START, "rack").0);
-        std::thread::sleep(Duration::from_millis(500));
+        // Commands that begin later, and have nothing to wait for, end first.
+        for bootstrap in ["", "# Of another tool\n"] {
+            assert_eq!(Folder::with("rack: own").and(".bootstrap.yaml", bootstrap).value(START, "rack").0, "own");
+        }
+        assert!(!rack.is_finished());
         std::fs::write(folder.0.path().join("redpanda.yaml"), format!("{marked}rack: of-test")).unwrap();
         assert_eq!(rack.join().unwrap(), "of-test");
     });
