@@ -39,7 +39,7 @@ class Registry:
         case.wait("the registry", lambda: page(self.node.registry, "/status/ready") is not None)
         self.url = f"http://{self.node.registry}"
         # Each has a cache of its own, so that it must ask the registry.
-        self.operator, self.writing, self.reading = (SchemaRegistryClient({"url": self.url}) for _ in range(3))
+        self.operator, self.reading = (SchemaRegistryClient({"url": self.url}) for _ in range(2))
 
     def register(self, topic, text, kind="PROTOBUF"):
         return self.operator.register_schema(f"{topic}-value", Schema(text, kind))
@@ -60,8 +60,9 @@ class Registry:
         assert producer.flush(PATIENCE) == 0
         return list(range(1, len(texts) + 1))
 
-    def write(self, topic, message):
-        return ProtobufSerializer(type(message), self.writing)(message, SerializationContext(topic, MessageField.VALUE))
+    def write(self, topic, message, settings=None):
+        writer = ProtobufSerializer(type(message), SchemaRegistryClient({"url": self.url}), settings)
+        return writer(message, SerializationContext(topic, MessageField.VALUE))
 
     def read(self, topic, kind, record):
         reader = ProtobufDeserializer(kind, schema_registry_client=self.reading)
@@ -135,7 +136,7 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
         # Release 5.5 prints few options of a descriptor.
         is_whole = bool(size.jars) or not file.has_options
         for_java = descriptor.serialized_pb if is_whole else without_extensions(descriptor)
-        keeps_id = not (file.shifted and source.endswith("text"))
+        keeps_id = not file.shifted or source.endswith("descriptor")
         if source in ("redpanda", "confluent-text"):
             assert registry.register(topic, file.text) == first_id, file.text
         messages = {name: message_of(descriptor, name, value) for name, value in file.values.items()}
@@ -148,10 +149,6 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
             # Java's text has the custom options that Confluent drops of Python's descriptor.
             if is_whole and not (file.has_options and source == "confluent-descriptor"):
                 assert id_of(of_java) == id_of(of_python), file.text
-            if source == "redpanda" and name in file.shifted:
-                # Redpanda's text has lost this message's indexes. The manual's remedy is a subject without that text.
-                of_python = registry.write(f"{topic}-new", message)
-                of_java = java("write", f"{topic}-new", for_java, name, message.SerializeToString())
             for record in of_python, of_java:
                 read_name, fields = java("read", topic, record).decode().split("\n", 1)
                 assert read_name == name, file.text
@@ -160,6 +157,21 @@ def test_java_and_python_read_each_others_records_of_generated_files(case, regis
                 records += 1
     assert any(file.shifted for file in files), "no file has a map before a nested message"
     say(f"both have read {records} records")
+
+
+def test_redpandas_id_keeps_its_indexes_and_one_registration_moves_the_writers_with_others(case, registry, java):
+    frame, tags = 'syntax = "proto3"; package p; message M { %s %s }', "map<string, string> tags = 1;"
+    nested = "message Paid { int64 cents = 1; } message Refunded { int64 cents = 1; }"
+    stored, look_up = frame % (nested, tags), {"auto.register.schemas": False}
+    registry.copy("redpanda", {"t": stored})
+    refunded = message_of(compiled(case.home, stored), "p.M.Refunded", {"cents": 250})
+    paid = message_of(compiled(case.home, frame % (tags, nested)), "p.M.Paid", {"cents": 250})
+    old = registry.write("t", refunded)
+    # Redpanda gave both files one id. The records are equal, so no schema for that id can tell them apart.
+    assert registry.write("t", paid, look_up) == old
+    records = [old, registry.write("t", paid), registry.write("t", paid, look_up), registry.write("t", refunded)]
+    read = [(id_of(it), java("read", "t", it).decode().split()[0]) for it in records]
+    assert read == [(1, "p.M.Refunded"), (2, "p.M.Paid"), (2, "p.M.Paid"), (1, "p.M.Refunded")]
 
 
 def test_python_reads_and_continues_a_file_that_imports_protovalidate_without_a_reference(case, registry):

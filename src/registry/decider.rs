@@ -30,11 +30,13 @@ pub(crate) struct Plan {
     pub records: Vec<Record>,
     /// One batch cannot hold all records. Deciding the request again gives the next ones.
     pub is_partial: bool,
+    /// The answer if another registry or the link writes the topic.
+    pub fallback: Option<Answer>,
 }
 
 impl Plan {
     pub(super) fn new(answer: Answer, records: Vec<Record>) -> Self {
-        Self { answer, records, is_partial: false }
+        Self { answer, records, is_partial: false, fallback: None }
     }
 }
 

@@ -126,7 +126,7 @@ impl Decider<'_> {
         // The newest go first, because they may reference older ones.
         for version in versions.iter().rev() {
             if bytes > TOMBSTONE_BYTES_MAX {
-                return Ok(Plan { answer, records, is_partial: true });
+                return Ok(Plan { is_partial: true, ..Plan::new(answer, records) });
             }
             let own = self.view.tombstones(&version.key());
             bytes += own.iter().map(Record::bytes).sum::<usize>();

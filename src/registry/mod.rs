@@ -56,7 +56,7 @@ impl Decider<'_> {
             Request::SetMode(scope, mode) => self.set_mode(scope, *mode)?,
         };
         if self.options.is_serialized {
-            for shown in plan.answer.schemas() {
+            for shown in plan.answer.schemas().chain(plan.fallback.iter_mut().flat_map(Answer::schemas)) {
                 shown.descriptor = parser.descriptor(self.view, &shown.version)?;
             }
         }

@@ -8,6 +8,7 @@ use super::decider::{Decider, Plan};
 use super::error::{Code, Error};
 use super::names::context_of;
 use super::parser::{self, Parser};
+use super::records::Record;
 use super::request::{RECORD_BYTES_MAX, Submitted, too_large};
 use super::values::{Content, Identities, Mode, Name, Origin, Scope, Version};
 use super::view::View;
@@ -175,8 +176,8 @@ impl Decider<'_> {
 
     pub(super) fn register(&self, subject: &Name, submitted: &Submitted, parser: &mut Parser) -> Result<Plan, Error> {
         self.need(Write, Some(subject))?;
-        let (view, scope, context) = (self.view, Some(subject.clone()), context_of(subject));
-        let declaration = self.declare(&context)?;
+        let (view, scope) = (self.view, Some(subject.clone()));
+        let declaration = self.declare(&context_of(subject))?;
         let (is_import, latest) = (view.mode(&scope) == Mode::Import, view.live(subject).next_back());
         let id = submitted.id.filter(|id| is_import || *id > 0);
         let mut wanted = self.wanted(subject, submitted, parser)?;
@@ -193,16 +194,48 @@ impl Decider<'_> {
             id.is_none_or(|id| id == it.id) && submitted.version.is_none_or(|number| number == it.number)
         };
         let meant: Vec<_> = view.live(subject).filter(is_meant).collect();
-        if let Some(known) = wanted.find(view, &meant, view.mode(&scope) == Mode::ReadWrite) {
+        let known = wanted.find(view, &meant, view.mode(&scope) == Mode::ReadWrite);
+        if let Some(known) = known.filter(|known| !self.needs_own_version(&wanted, known)) {
             return Ok(Answer::version(known).into());
         }
+        let fallback = known.map(Answer::version);
+        match self.add(subject, wanted, parsed, (submitted.version, id), parser) {
+            Ok((answer, record)) => Ok(Plan { fallback, ..Plan::new(answer, declaration.into_iter().chain([record]).collect()) }),
+            Err(error) => fallback.map(Plan::from).ok_or(error),
+        }
+    }
+
+    /// Returns whether readers would take a client's nested messages for others under the id that it has had.
+    ///
+    /// It keeps that id if a new version would make an old schema the latest: this one, or one that imports it.
+    fn needs_own_version(&self, wanted: &Wanted, known: &Version) -> bool {
+        let holds = |version: &Version, test: fn(&Likeness, &Likeness) -> bool| {
+            wanted.likenesses(self.view, &version.content).is_some_and(|[own, stored]| test(own, stored))
+        };
+        known.origin == Some(Origin::Elsewhere)
+            && holds(known, Likeness::is_misread_as)
+            && self.latest(&known.subject, false).is_ok_and(|latest| holds(latest, Likeness::has_other_maps))
+            && self.referrers(&known.subject, Some(known.number)).all(|it| it.is_deleted)
+    }
+
+    /// Returns the answer and the record for a new version. The request may have given its number and its id.
+    fn add(
+        &self,
+        subject: &Name,
+        mut wanted: Wanted,
+        parsed: Result<Arc<Schema>, Error>,
+        (number, id): (Option<i32>, Option<i32>),
+        parser: &mut Parser,
+    ) -> Result<(Answer, Record), Error> {
+        let (view, scope) = (self.view, Some(subject.clone()));
+        let (is_import, latest) = (view.mode(&scope) == Mode::Import, view.live(subject).next_back());
         self.need_writable(&scope)?;
         if is_import != id.is_some() {
             let why =
                 if is_import { "is in import mode, which needs an id" } else { "takes an id only in import mode" };
             return Err(Code::NotPermitted.with(format!("Subject '{subject}' {why}.")));
         }
-        let (schema, number) = (parsed?, self.number(subject, submitted.version, id)?);
+        let (schema, number) = (parsed?, self.number(subject, number, id)?);
         let content = &mut wanted.content;
         if !is_import {
             let mut references = content.references.iter();
@@ -226,13 +259,13 @@ impl Decider<'_> {
                 *content = sorted;
             }
         }
-        let (id, content) = self.identify(&context, wanted, id, parser)?;
+        let (id, content) = self.identify(&context_of(subject), wanted, id, parser)?;
         self.need_room(content.bytes())?;
         let origin = content.has_origin().then_some(if is_import { Origin::Elsewhere } else { Origin::Here });
         let version =
             Version { subject: subject.clone(), number, id, is_deleted: false, content, origin, offset: view.end };
         let record = Some(version.record()).filter(|it| it.bytes() <= RECORD_BYTES_MAX).ok_or_else(too_large)?;
-        Ok(Plan::new(Answer::version(&Arc::new(version)), declaration.into_iter().chain([record]).collect()))
+        Ok((Answer::version(&Arc::new(version)), record))
     }
 
     /// Returns the number of a new version. An import, which has an id, may choose it.

@@ -119,7 +119,10 @@ impl Registry {
         let is_list = matches!(&call.request, Request::Read(read) if read.is_list());
         let _turn =
             if is_list || call.options.is_serialized { Some(call.wait(LARGE_ANSWERS.acquire()).await?) } else { None };
-        let plan = self.decide(api, &call, &view).await?;
+        let mut plan = self.decide(api, &call, &view).await?;
+        if let Some(answer) = plan.fallback.take().filter(|_| api.log.read(store::check_writable).is_err()) {
+            plan = answer.into();
+        }
         let mut answer = if plan.records.is_empty() { plan.answer } else { self.write(api, &call, view, plan).await? };
         if render::is_from_old_java(head) {
             answer.shorten(matches!(call.request, Request::Register(..)));

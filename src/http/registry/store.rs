@@ -239,7 +239,7 @@ async fn ask(session: &mut Session) -> Option<Target> {
 }
 
 /// Fails if another registry or the link writes the topic, or if the topic could lose schemas.
-fn check_writable(machine: &Machine) -> Result<(), Error> {
+pub(super) fn check_writable(machine: &Machine) -> Result<(), Error> {
     if machine.is_linked_topic(TOPIC) {
         let message = "The link copies this registry from another cluster. Write there, or promote the link.";
         return Err(Code::NotPermitted.with(message.to_owned()));

@@ -39,6 +39,11 @@ impl Likeness {
         self.entries != Entries::Apart && self.any_position == stored.any_position
     }
 
+    /// Returns whether the writers of this file count entries that `stored` has moved behind the nested messages.
+    pub(crate) fn is_misread_as(&self, stored: &Self) -> bool {
+        (self.entries, stored.entries) == (Entries::SpelledOut, Entries::Last)
+    }
+
     /// Returns whether this is the descriptor of a stored file, whose unresolved options it has lost in printing.
     pub(crate) fn is_descriptor_of(&self, stored: &Self) -> bool {
         self.is_descriptor && stored.resolved == Some(self.any_order)

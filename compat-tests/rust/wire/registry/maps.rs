@@ -1,6 +1,7 @@
 //! A Protobuf map before a nested message changes the index by which records name that message.
 
 use super::*;
+use crate::members;
 
 const MAP: &str = "map<string, string> tags = 1;";
 const NESTED: &str = "message Paid { int64 cents = 1; } message Refunded { int64 cents = 1; }";
@@ -44,21 +45,51 @@ fn schemas_whose_nested_messages_have_other_indexes_get_other_ids() {
     assert_eq!(node.id("t", &java), 3);
 }
 
-#[test]
-fn the_clients_of_a_file_that_redpanda_has_reordered_keep_its_id() {
-    let Some(node) = Registry::start(&[]) else { return };
+/// Starts a node whose subjects have the file as Redpanda stores it, with the id 7.
+fn from_redpanda(subjects: &[&str]) -> Option<Registry> {
+    let node = Registry::start(&[])?;
     katomic("topic create _schemas -p 1 -c cleanup.policy=compact").bootstrap(node.broker.addr()).until_ok();
     let stored = json!({ "id": 7, "schemaType": "PROTOBUF", "schema": file(NESTED, MAP) }).to_string();
-    node.produce(r#"{"keytype":"SCHEMA","subject":"copied","version":1,"magic":1,"seq":0,"node":0}"#, Some(&stored));
+    for (seq, subject) in subjects.iter().enumerate() {
+        let key = json!({ "keytype": "SCHEMA", "subject": subject, "version": 1, "magic": 1, "seq": seq, "node": 0 });
+        node.produce(&key.to_string(), Some(&stored));
+    }
+    Some(node)
+}
+
+#[test]
+fn a_client_that_counts_entries_keeps_redpandas_id_where_a_new_version_would_fail_or_do_harm() {
+    let subjects = ["outdated", "referenced", "frozen", "plain"];
+    let Some(node) = from_redpanda(&subjects) else { return };
+    let register = |subject| node.id(&format!("{subject}/versions"), &file(ENTRY, NESTED));
+    assert_eq!(node.id("outdated/versions", &file(NESTED, &format!("{MAP} bool more = 2;"))), 8);
+    let references = json!([{ "name": "m", "subject": "referenced", "version": 1 }]);
+    let user = json!({ "schemaType": "PROTOBUF", "schema": "import 'm';", "references": references });
+    node.send("POST /subjects/user/versions", &user.to_string()).ok();
+    node.send("PUT /mode/frozen", r#"{"mode":"READONLY"}"#).ok();
+    let (external, group) = (&mut node.broker.connect(), members::group());
+    let member = members::first_member(external, &group, "sr", &"{}".into(), None);
+    members::sync(external, &group, "sr", &member);
+    assert_eq!(register("plain"), 7);
+    members::leave(external, &group, &member);
+    until("the built-in registry takes over", || register("plain") != 7);
+    assert_eq!(subjects.map(register), [7, 7, 7, 10]);
+}
+
+#[test]
+fn a_file_that_redpanda_has_reordered_is_found_in_every_form_until_one_with_other_indexes_is_registered() {
+    let Some(node) = from_redpanda(&["copied"]) else { return };
     node.send("PUT /mode/imported", r#"{"mode":"IMPORT"}"#).ok();
-    node.send("POST /subjects/imported/versions", &stored).ok();
+    node.send("POST /subjects/imported/versions", &node.send("GET /subjects/copied/versions/1", "").text).ok();
     node.send("DELETE /mode/imported", "").ok();
     assert_eq!(node.id("new/versions", &file(MAP, NESTED)), 8);
-    for text in [file(MAP, NESTED), file(ENTRY, NESTED), node.text(8, "serialized")] {
-        for path in ["copied", "copied?normalize=true", "copied/versions", "imported", "imported/versions"] {
-            assert_eq!(node.id(path, &text), 7, "{path}: {text}");
+    let texts = [file(MAP, NESTED), file(ENTRY, NESTED), node.text(8, "serialized")];
+    for subject in ["copied", "imported"] {
+        for (path, ids) in [("", [7; 3]), ("?normalize=true", [7; 3]), ("/versions", [7, 9, 9]), ("", [7, 9, 9])] {
+            assert_eq!(texts.each_ref().map(|text| node.id(&format!("{subject}{path}"), text)), ids, "{subject}{path}");
         }
     }
+    assert_eq!(node.text(7, ""), file(NESTED, MAP));
     let swapped = "message Refunded { int64 cents = 1; } message Paid { int64 cents = 1; }";
     assert_eq!(node.id("copied", &file(MAP, swapped)), SCHEMA_NOT_FOUND);
 }
