@@ -6,6 +6,7 @@
 
 mod answer;
 mod audit;
+mod by_guid;
 mod compatibility;
 mod contexts;
 mod decider;

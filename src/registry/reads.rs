@@ -112,7 +112,7 @@ impl<'a> Decider<'a> {
 
     /// Returns the versions with a GUID that the client may read, and at least one. Those of its context are first.
     fn by_guid(&self, guid: Uuid) -> Result<Vec<&'a Arc<Version>>, Error> {
-        let mut all: Vec<_> = self.view.by_id.values().filter(|it| it.content.guid() == guid).collect();
+        let mut all = self.view.with_guid(guid);
         all.sort_by_key(|it| !is_in(&it.subject, self.own_context()));
         let first = *all.first().ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {guid} not found")))?;
         all.retain(|it| self.sees(&it.subject));

@@ -112,6 +112,12 @@ proptest! {
             for version in topic.view.all() {
                 prop_assert_eq!(&*given.entry(version.schema_id()).or_insert(version.content.clone()), &version.content);
             }
+            // A request searches a clone, at any moment.
+            for guid in given.values().map(|content| content.guid()).filter(|_| number == 1) {
+                let (view, scanned) = (topic.view.clone(), topic.view.by_id.values().filter(|it| it.content.guid() == guid));
+                prop_assert_eq!(view.with_guid(guid), scanned.collect::<Vec<_>>());
+                prop_assert_eq!(topic.view.unindexed_bytes(), 0);
+            }
         }
         let end = topic.records.len();
         for (until, keeps_tombstones) in [(end, true), (end, false), (until.index(end + 1), false)] {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use uuid::Uuid;
 
+use super::by_guid::ByGuid;
 use super::names::{GLOBAL, as_subject, context_of};
 use super::records::{Fields, Key, Record, config_of, content_of};
 use super::values::{Config, Context, Mode, Name, Origin, SchemaId, Scope, Version};
@@ -38,6 +40,7 @@ pub(crate) struct View {
     versions: OrdMap<(Name, i32), Arc<Version>>,
     /// The same by id and offset. If schemas claim one id, the first wins.
     pub(super) by_id: ById,
+    by_guid: ByGuid,
     /// The subjects that have versions, with the number of live ones.
     subjects: OrdMap<Name, usize>,
     pub(super) configs: OrdMap<Scope, Config>,
@@ -114,6 +117,15 @@ impl View {
     /// Returns the versions that have an id. The first has its schema.
     pub(super) fn with_id(&self, id: SchemaId) -> impl Iterator<Item = &Arc<Version>> {
         self.by_id.range((id.clone(), i64::MIN)..=(id, i64::MAX)).map(|(_, version)| version)
+    }
+
+    pub(super) fn with_guid(&self, guid: Uuid) -> Vec<&Arc<Version>> {
+        self.by_guid.find(guid, self.all())
+    }
+
+    /// Returns how many bytes a search for a GUID may have to hash.
+    pub fn unindexed_bytes(&self) -> usize {
+        if self.by_guid.is_built() { 0 } else { self.bytes }
     }
 
     fn has_id(&self, id: SchemaId) -> bool {
@@ -309,6 +321,7 @@ impl View {
         context.holders += usize::from(version.id == context.last_id);
         self.ids += usize::from(!self.has_id(version.schema_id()));
         let version = Arc::new(version);
+        self.by_guid.insert(&version);
         self.by_id.insert((version.schema_id(), version.offset), version.clone());
         self.versions.insert((version.subject.clone(), version.number), version);
     }
@@ -317,6 +330,7 @@ impl View {
         match key {
             Key::Schema(subject, number) => {
                 let Some(version) = self.versions.remove(&(subject.clone(), *number)) else { return };
+                self.by_guid.remove(&version);
                 self.by_id.remove(&(version.schema_id(), version.offset));
                 self.ids -= usize::from(!self.has_id(version.schema_id()));
                 self.bytes -= version.content.bytes();

@@ -76,8 +76,7 @@ impl Call {
     }
 
     fn read(&self, view: &View, read: &Read) -> Result<Answer, Error> {
-        // The first search for a GUID hashes every schema.
-        let bytes = if matches!(read, Read::Guid(_) | Read::IdsOfGuid(_)) { view.bytes() } else { 0 };
+        let bytes = if matches!(read, Read::Guid(_) | Read::IdsOfGuid(_)) { view.unindexed_bytes() } else { 0 };
         body::compute(bytes, || self.on(view).read(read))
     }
 
