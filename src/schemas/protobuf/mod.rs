@@ -21,7 +21,7 @@ use options::Kept;
 use print::{Maps, Order};
 
 use super::limits::Elements;
-use super::{Checks, Error, Format, Referenced, Schema, identity};
+use super::{Checks, Error, Format, Identity, Referenced, Schema, identity};
 
 #[derive(Debug)]
 pub(super) struct Model {
@@ -59,14 +59,10 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
     let (plain, normal) = (printed(Order::Written, Maps::AsGiven)?, printed(Order::Normal, Maps::AsGiven)?);
     measure::text(&normal, &mut Elements::default())?;
     let spellings = [&plain, &normal].map(|text| identity(Format::Protobuf, text));
-    // If the loosest form changes nothing, neither does any other.
-    let has_one_form = plain == normal && plain == print::file(&linked, Order::Any, Maps::Last, Kept::ByConfluent)?;
-    let hash = |order, maps, kept| match has_one_form {
-        true => Ok(spellings[0]),
-        false => print::file(&linked, order, maps, kept).map(|text| identity(Format::Protobuf, &text)),
-    };
-    let identities = [hash(Order::Grouped, Maps::AsGiven, Kept::All)?, hash(Order::Sorted, Maps::AsGiven, Kept::All)?];
+    let hash = |order, maps, kept| hash(&linked, order, maps, kept);
+    let [grouped, sorted, any_position] = reordered(&linked, &plain, spellings, entries)?;
     let is_resolved = linked.unresolved.is_empty();
+    let may_lose_options = !is_resolved || options::may_be_dropped_by_confluent(&plain);
     let likeness = Box::new(Likeness {
         any_spelling: match entries {
             Entries::SpelledOut => {
@@ -74,10 +70,10 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
             }
             _ => spellings,
         },
-        any_order: identities[1],
+        any_order: sorted,
         resolved: (!is_resolved).then(|| hash(Order::Sorted, Maps::AsGiven, Kept::Resolved)).transpose()?,
-        any_position: hash(Order::Any, Maps::Last, Kept::All)?,
-        bare: hash(Order::Sorted, Maps::AsGiven, Kept::ByConfluent)?,
+        any_position,
+        bare: if may_lose_options { hash(Order::Sorted, Maps::AsGiven, Kept::ByConfluent)? } else { sorted },
         entries,
         is_descriptor,
         is_short: !is_descriptor && !text.contains("map_entry"),
@@ -89,7 +85,7 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
     let (messages, descriptor) = (messages::collect(&linked.file)?, linked.descriptor()?);
     let package = linked.file.package_name().into();
     Ok(Schema {
-        identities,
+        identities: [grouped, sorted],
         spellings,
         flaws: linked.flaws.listed,
         model_bytes: descriptor.len()
@@ -108,6 +104,33 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
         normal: if is_resolved { normal } else { text.clone() },
         text,
     })
+}
+
+fn hash(linked: &link::Linked, order: Order, maps: Maps, kept: Kept) -> Result<Identity, Error> {
+    print::file(linked, order, maps, kept).map(|text| identity(Format::Protobuf, &text))
+}
+
+/// Returns the identities of a file when it is grouped, sorted, and in any order with its maps last.
+///
+/// Printing is a large part of a parse. So a form is printed only if `plain` has a statement that it moves, and the
+/// loosest form differs from the stricter one that is known.
+fn reordered(
+    linked: &link::Linked,
+    plain: &str,
+    [written, normal]: [Identity; 2],
+    entries: Entries,
+) -> Result<[Identity; 3], Error> {
+    let has = |words: &[&str]| words.iter().any(|word| plain.contains(word));
+    let may_group = has(&["oneof ", "extend ", "import public "]);
+    let may_loosen = has(&["enum "]) || matches!(entries, Entries::Implied | Entries::SpelledOut);
+    if !may_group && !may_loosen && !has(&["reserved ", "extensions "]) {
+        return Ok([written, normal, normal]);
+    }
+    let loosest = hash(linked, Order::Any, Maps::Last, Kept::All)?;
+    let printed = |order| hash(linked, order, Maps::AsGiven, Kept::All);
+    let grouped = if may_group && loosest != written { printed(Order::Grouped)? } else { written };
+    let sorted = if may_loosen && loosest != normal && loosest != grouped { printed(Order::Sorted)? } else { loosest };
+    Ok([grouped, sorted, loosest])
 }
 
 /// Returns where the entries of a file's maps stand, and how they are spelled.

@@ -21,6 +21,11 @@ pub(super) enum Kept {
 const UNKNOWN_TO_CONFLUENT: [&str; 5] =
     ["deprecated_legacy_json_field_conflicts", "lazy", "message_set_wire_format", "unverified_lazy", "weak"];
 
+/// Returns false if [`Kept::ByConfluent`] keeps every resolved option of a printed file.
+pub(super) fn may_be_dropped_by_confluent(printed: &str) -> bool {
+    printed.contains(") = ") || UNKNOWN_TO_CONFLUENT.iter().any(|name| printed.contains(name))
+}
+
 pub(super) struct Options<'a> {
     linked: &'a Linked,
     kept: Kept,

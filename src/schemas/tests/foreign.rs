@@ -68,6 +68,14 @@ fn what_java_reorders_in_protobuf_changes_no_identity() {
             == extend X { optional X a = 1; optional X c = 2; } extend Y { optional X b = 1; }
         message A {} message B {} != message B {} message A {}";
     assert_identities(Protobuf, "message M { @ } message X { extensions 1, 2; } message Y { extensions 1; }", table);
+    let alone = "
+        reserved 9, 2; ~~ reserved 2, 9;
+        extensions 7, 5; ~~ extensions 5, 7;
+        enum E { A = 0; C = 2; B = 1; } ~~ enum E { A = 0; B = 1; C = 2; }
+        optional M b = 2; optional M a = 1; ~~ optional M a = 1; optional M b = 2;
+        oneof k { M a = 1; } optional M b = 2; == optional M b = 2; oneof k { M a = 1; }
+        map<bool, M> a = 1; message N {} != message N {} map<bool, M> a = 1;";
+    assert_identities(Protobuf, "message M { @ }", alone);
     let (public, plain) = ("import public 'google/type/date.proto';", "import 'google/type/money.proto';");
     assert_identities(Protobuf, "@", &format!("{public} {plain} == {plain} {public}"));
 }
