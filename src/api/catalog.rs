@@ -2,7 +2,9 @@
 
 use kafka_protocol::messages::ApiKey;
 
-use super::schema::{Schema, requests};
+use super::schema::Schema;
+use super::schema::requests::*;
+use super::schema::share::*;
 
 /// One API as the protocol defines it.
 pub(super) struct Spec {
@@ -29,14 +31,7 @@ pub(super) enum Role {
 
 macro_rules! spec {
     ($key:ident, $min:literal..=$max:literal, $schema:ident, $role:ident) => {
-        Spec {
-            key: ApiKey::$key,
-            name: stringify!($key),
-            min: $min,
-            max: $max,
-            schema: &requests::$schema,
-            role: Role::$role,
-        }
+        Spec { key: ApiKey::$key, name: stringify!($key), min: $min, max: $max, schema: &$schema, role: Role::$role }
     };
 }
 
@@ -96,8 +91,15 @@ pub(super) static CATALOG: &[Spec] = &[
     spec!(ConsumerGroupDescribe, 0..=1, CONSUMER_GROUP_DESCRIBE, Coordinator),
     spec!(ListConfigResources, 0..=1, LIST_CONFIG_RESOURCES, Coordinator),
     spec!(DescribeTopicPartitions, 0..=0, DESCRIBE_TOPIC_PARTITIONS, Coordinator),
+    spec!(ShareGroupHeartbeat, 1..=1, SHARE_GROUP_HEARTBEAT, Coordinator),
+    spec!(ShareGroupDescribe, 1..=1, SHARE_GROUP_DESCRIBE, Coordinator),
+    spec!(ShareFetch, 1..=2, SHARE_FETCH, Leader),
+    spec!(ShareAcknowledge, 1..=2, SHARE_ACKNOWLEDGE, Leader),
     spec!(AddRaftVoter, 0..=0, ADD_RAFT_VOTER, Coordinator),
     spec!(RemoveRaftVoter, 0..=0, REMOVE_RAFT_VOTER, Coordinator),
+    spec!(DescribeShareGroupOffsets, 0..=1, DESCRIBE_SHARE_GROUP_OFFSETS, Coordinator),
+    spec!(AlterShareGroupOffsets, 0..=0, ALTER_SHARE_GROUP_OFFSETS, Coordinator),
+    spec!(DeleteShareGroupOffsets, 0..=0, DELETE_SHARE_GROUP_OFFSETS, Coordinator),
 ];
 
 /// Returns the Kafka role that serves an API.

@@ -105,6 +105,10 @@ fn error_for(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> E 
         Refusal::InvalidConfig => E::InvalidConfig,
         Refusal::InvalidRequest => E::InvalidRequest,
         Refusal::PolicyViolation => E::PolicyViolation,
+        Refusal::InvalidRecordState => E::InvalidRecordState,
+        Refusal::ShareSessionNotFound => E::ShareSessionNotFound,
+        Refusal::InvalidShareSessionEpoch => E::InvalidShareSessionEpoch,
+        Refusal::ShareSessionLimitReached => E::ShareSessionLimitReached,
     }
 }
 

@@ -13,8 +13,8 @@
 //! 2. What the subjects share: `settings`, the cluster's [`view`], `resources` and [`upstream`].
 //! 3. A handler's context: [`Api`] in `connection`, and [`Call`] in [`context`].
 //! 4. The authorization `rules`.
-//! 5. The handlers by subject: [`cluster`], [`configs`], [`fetch`], [`groups`], [`produce`], `security`, [`topics`] and
-//!    [`transactions`]. No subject imports another.
+//! 5. The handlers by subject: [`cluster`], [`configs`], [`fetch`], [`groups`], [`produce`], `queues`, `security`,
+//!    [`topics`] and [`transactions`]. No subject imports another.
 //! 6. The `table`, which gives each API its handler and its rule.
 //! 7. `dispatch` and [`forward`], which take a frame to its handler on this node or on the leader.
 
@@ -30,7 +30,9 @@ pub mod forward;
 mod frame;
 pub mod groups;
 pub mod metrics;
+mod pieces;
 pub mod produce;
+mod queues;
 mod reply;
 mod resources;
 mod rules;

@@ -11,7 +11,7 @@ use super::settings::Settings;
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::{
-    BATCH_BYTES_MAX, DEFAULT_TXN_ORDER, SETTING_BYTES_MAX, broker_setting, inherited, whole_number,
+    BATCH_BYTES_MAX, DEFAULT_TXN_ORDER, SETTING_BYTES_MAX, broker_setting, group, inherited, whole_number,
 };
 
 /// The cluster-wide settings that nodes of the first release follow too.
@@ -102,7 +102,8 @@ pub(crate) fn value_in(settings: &Settings, name: &str) -> Option<String> {
 
 /// Returns the settings that can be changed for the whole cluster while it runs.
 pub(crate) fn changeable() -> impl Iterator<Item = &'static str> {
-    OF_FIRST_RELEASE.into_iter().chain(LATER).chain(inherited().map(|(_, broker_name)| broker_name))
+    let of_topics = inherited().map(|(_, broker_name)| broker_name);
+    OF_FIRST_RELEASE.into_iter().chain(LATER).chain(of_topics).chain(group::broker_names())
 }
 
 /// Returns the names of all of Kafka's broker settings, and of all of Redpanda's properties.
@@ -126,7 +127,8 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         if name == "message.max.bytes" && whole_number(name, value) > Some(BATCH_BYTES_MAX as i64) {
             return Err(refused("a batch may have 100 MiB, the size of a request"));
         }
-        if OF_FIRST_RELEASE.contains(&name) {
+        // Those for groups need no level, because nothing depends on them before every node follows them.
+        if OF_FIRST_RELEASE.contains(&name) || group::broker_names().any(|known| known == name) {
             return setting.read(value);
         }
         let mut settings = Settings::for_mode(Mode::Production);

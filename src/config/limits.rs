@@ -288,6 +288,9 @@ pub const PARTITIONS_PER_REQUEST_MAX: usize = 10_000;
 /// Length of a topic name (Kafka's `Topic.MAX_NAME_LENGTH`). With `-<partition>` it is still a valid file name.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
+/// Groups in one DescribeConfigs request. Any name gets all settings, so further groups get POLICY_VIOLATION.
+pub(crate) const DESCRIBED_GROUP_CONFIGS_MAX: usize = if cfg!(test) { 2 } else { 10_000 };
+
 /// Settings of one topic. Kafka has about forty, and Redpanda's are stored too. More is refused with POLICY_VIOLATION.
 pub const TOPIC_CONFIGS_MAX: usize = 256;
 

@@ -6,6 +6,7 @@ use std::fmt::Write;
 use super::Mode;
 use super::cluster::changeable;
 use super::settings::Settings;
+use crate::types::settings::group::{self, GROUP_SETTINGS};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning, Row, TOPIC_NAMES};
 use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid, broker_setting};
 
@@ -33,6 +34,16 @@ const TOPIC_INTRODUCTION: &str = r#"
 
 Give a setting as `--config name=value` to `katomic topic create` or to Kafka's tools.
 "No effect" marks a Kafka setting that is accepted only for compatibility.
+
+| name | default | values | description |
+|---|---|---|---|
+"#;
+
+const GROUP_INTRODUCTION: &str = r#"
+## Group settings
+
+Give a setting as `name=value` to [`katomic group config`](groups.md#settings-of-one-group).
+Where a broker setting is named, it has the default, and its `min` and `max` forms have the bounds.
 
 | name | default | values | description |
 |---|---|---|---|
@@ -70,7 +81,12 @@ fn field_docs() -> BTreeMap<String, String> {
 fn documented(name: &str, docs: &BTreeMap<String, String>) -> String {
     let known = BROKER_SETTINGS.iter().find(|setting| setting.name == name).map(|setting| setting.documentation);
     let own = docs.get(name).filter(|text| !text.is_empty()).cloned();
-    own.or_else(|| known.map(str::to_owned)).unwrap_or_default()
+    let text = own.or_else(|| known.map(str::to_owned)).unwrap_or_default();
+    let of_groups = group::broker_names().find(|known| *known == name).and_then(broker_setting);
+    match of_groups.map(values).filter(|range| !range.is_empty()) {
+        Some(range) => format!("{text} Range: {range}."),
+        None => text,
+    }
 }
 
 fn values(setting: &Setting) -> String {
@@ -107,7 +123,17 @@ fn reference() -> String {
         let default = setting.default.filter(|default| !default.is_empty()).unwrap_or("none");
         let _ = writeln!(out, "| `{}` | {default} | {} | {} |", setting.name, values(setting), setting.documentation);
     }
-    out
+    out + GROUP_INTRODUCTION + &GROUP_SETTINGS.iter().map(group_row).collect::<String>()
+}
+
+fn group_row(setting: &Setting) -> String {
+    let of_broker = |name: &str| broker_setting(name).and_then(|it| it.default).expect("it has a default");
+    let bounds = || group::bound_names(setting.name).map(|name| of_broker(&name)).join(" to ");
+    let (default, values) = match setting.broker_name {
+        Some(name) => (format!("{} (`{name}`)", of_broker(name)), bounds()),
+        None => (setting.default.filter(|it| !it.is_empty()).unwrap_or("none").to_owned(), values(setting)),
+    };
+    format!("| `{}` | {default} | {values} | {} |\n", setting.name, setting.documentation)
 }
 
 fn names_table(title: &str, table: &[Row]) -> String {

@@ -15,7 +15,7 @@ use super::leader::{NO_LEADER, Tries};
 use super::reply::{self, Failure, Reply};
 use super::{body, json};
 use crate::api::{Session, Unanswered};
-use crate::types::atomic::{TAG, WireRequest, WireResponse};
+use crate::types::atomic::{NOT_UPGRADED, TAG, WireRequest, WireResponse};
 
 /// The first version of Produce with tagged fields. Every release serves it.
 const VERSION: i16 = 9;
@@ -47,9 +47,8 @@ fn key(headers: &HeaderMap) -> Result<Option<String>, Failure> {
 
 /// Builds the frame of a write that has about this size.
 pub(super) fn frame(session: &Session, request: &WireRequest<'_>, bytes: usize) -> Bytes {
-    let payload = postcard::to_extend(request, Vec::with_capacity(bytes));
-    let payload = payload.expect("the request can be encoded into memory");
-    session.frame(&ProduceRequest::default().with_acks(-1).with_unknown_tagged_field(TAG, payload.into()), VERSION)
+    let (tag, payload) = request.encode(bytes);
+    session.frame(&ProduceRequest::default().with_acks(-1).with_unknown_tagged_field(tag, payload.into()), VERSION)
 }
 
 /// Answers a request with this body.
@@ -62,6 +61,7 @@ pub(super) async fn write(session: &mut Session, headers: &HeaderMap, body: &[u8
     match decide(session, &frame, request.key.is_some()).await {
         WireResponse::Written { index, is_replayed, records } => Ok(success(&request, index, records, is_replayed)),
         WireResponse::Unmet { conditions, offsets } => Err(unmet(&request, &conditions, &offsets)),
+        WireResponse::NotOpen(acks) => Err(not_open(&request, &acks)),
         WireResponse::KeyReused => {
             let message = "this Idempotency-Key was used for a request with another body";
             Err(Failure::new(StatusCode::UNPROCESSABLE_ENTITY, "IDEMPOTENCY_KEY_REUSED", message))
@@ -72,6 +72,9 @@ pub(super) async fn write(session: &mut Session, headers: &HeaderMap, body: &[u8
         WireResponse::Unknown => {
             let message = match request.key {
                 Some(_) => "the request may have been written; repeat it with the same Idempotency-Key",
+                None if !request.acks.0.is_empty() => {
+                    "the request may have been written; its `acks` make a repeat safe"
+                }
                 None => "the request may have been written; only one with an Idempotency-Key can be repeated safely",
             };
             Err(Failure::new(StatusCode::GATEWAY_TIMEOUT, "OUTCOME_UNKNOWN", message))
@@ -84,7 +87,7 @@ async fn try_once(session: &mut Session, frame: &Bytes) -> WireResponse {
         Ok(response) => match response.unknown_tagged_fields.get(&TAG) {
             Some(field) => postcard::from_bytes(field).unwrap_or(WireResponse::Unknown),
             // A leader of an earlier release has ignored the field, and found nothing to write.
-            None => WireResponse::Unavailable("atomic writes need feature level 2: upgrade every node".to_owned()),
+            None => WireResponse::Unavailable(NOT_UPGRADED.to_owned()),
         },
         Err(Unanswered::NotSent) => WireResponse::NoLeader,
         Err(Unanswered::Unknown) => WireResponse::Unknown,
@@ -105,10 +108,10 @@ pub(super) async fn decide(session: &mut Session, frame: &Bytes, has_key: bool) 
 
 /// Returns the response for the client, or as an error the one to send if no further try is made.
 fn judge(response: WireResponse, has_key: bool, is_in_doubt: &mut bool) -> Result<WireResponse, WireResponse> {
-    use WireResponse::{KeyReused, NoLeader, Refused, Unavailable, Unknown, Unmet, Written};
+    use WireResponse::{KeyReused, NoLeader, NotOpen, Refused, Unavailable, Unknown, Unmet, Written};
     *is_in_doubt |= response == Unknown;
     match response {
-        Written { .. } | Unmet { .. } | KeyReused | Refused { is_applied: true, .. } => Ok(response),
+        Written { .. } | Unmet { .. } | NotOpen(_) | KeyReused | Refused { is_applied: true, .. } => Ok(response),
         _ if *is_in_doubt && has_key => Err(Unknown),
         NoLeader => Err(NoLeader),
         Refused { .. } | Unavailable(_) | Unknown => Ok(response),
@@ -143,9 +146,17 @@ fn unmet(request: &WireRequest<'_>, conditions: &[(usize, i64)], offsets: &[(usi
             "group": group, "topic": topic, "partition": partition, "offset": offset, "expected": expected, "actual": actual
         }))
     });
-    Failure::new(StatusCode::CONFLICT, "CONDITION_FAILED", "a condition does not hold, so nothing was written")
-        .with_field("conditions", conditions.collect::<Value>())
-        .with_field("offsets", offsets.collect::<Value>())
+    let failure =
+        Failure::new(StatusCode::CONFLICT, "CONDITION_FAILED", "a condition does not hold, so nothing was written")
+            .with_field("conditions", conditions.collect::<Value>())
+            .with_field("offsets", offsets.collect::<Value>());
+    if request.acks.0.is_empty() { failure } else { failure.with_field("acks", json!([])) }
+}
+
+fn not_open(request: &WireRequest<'_>, acks: &[usize]) -> Failure {
+    let acks = acks.iter().filter_map(|at| Some(json!(request.acks.0.get(*at)?)));
+    let message = "a record of `acks` is settled, deleted or not in its queue, so nothing was written";
+    unmet(request, &[], &[]).with_field("message", message.into()).with_field("acks", acks.collect())
 }
 
 #[cfg(test)]

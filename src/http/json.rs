@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 
 use super::reply::Failure;
 use crate::types::atomic::{AtMost, Blob, PARTS_MAX, RECORDS_MAX, TOO_MANY};
-use crate::types::atomic::{WireCondition, WireOffset, WireRecord, WireRequest};
+use crate::types::atomic::{WireAck, WireCondition, WireOffset, WireRecord, WireRequest};
 use crate::types::varint::{put_signed, put_sized};
 
 const ANY_PADDING: GeneralPurposeConfig =
@@ -170,6 +170,7 @@ struct Request<'a> {
     records: Option<AtMost<Object<Record<'a>>, RECORDS_MAX>>,
     offsets: Option<AtMost<Object<Offset>, PARTS_MAX>>,
     conditions: Option<AtMost<Object<WireCondition>, PARTS_MAX>>,
+    acks: Option<AtMost<Object<WireAck>, PARTS_MAX>>,
 }
 
 fn items<T, const MAX: usize>(list: Option<AtMost<Object<T>, MAX>>) -> impl Iterator<Item = T> {
@@ -209,6 +210,7 @@ pub(super) fn parse(body: &[u8], key: Option<String>) -> Result<WireRequest<'_>,
         records: AtMost(items(given.records).enumerate().map(record).collect::<Result<_, _>>()?),
         offsets: AtMost(items(given.offsets).map(offset).collect()),
         conditions: AtMost(items(given.conditions).collect()),
+        acks: AtMost(items(given.acks).collect()),
     };
     request.check().map_err(Failure::invalid)?;
     Ok(request)

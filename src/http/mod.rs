@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `POST /v1/atomic` | writes records and offsets as one entry, if its conditions hold |
 //! | `GET /v1/groups/{group}/offsets` | returns a group's committed offsets |
+//! | `GET /v1/queues/{group}` | returns the epoch that a share group's `acks` must name |
 //! | `/brokers`, `/topics`, `/consumers` | the [`proxy`] with Redpanda's routes |
 //! | `GET /status/ready` | 200 once this node has caught up and knows a leader; it needs no login |
 //!

@@ -56,6 +56,8 @@ impl Failure {
             Some(E::TopicAuthorizationFailed) => (StatusCode::FORBIDDEN, "TOPIC_AUTHORIZATION_FAILED"),
             Some(E::GroupAuthorizationFailed) => (StatusCode::FORBIDDEN, "GROUP_AUTHORIZATION_FAILED"),
             Some(E::UnknownTopicOrPartition) => (StatusCode::NOT_FOUND, "UNKNOWN_TOPIC_OR_PARTITION"),
+            Some(E::GroupIdNotFound) => (StatusCode::NOT_FOUND, "GROUP_ID_NOT_FOUND"),
+            Some(E::StaleMemberEpoch) => (StatusCode::CONFLICT, "STALE_EPOCH"),
             Some(E::NonEmptyGroup) => (StatusCode::CONFLICT, "NON_EMPTY_GROUP"),
             Some(E::PolicyViolation) => (StatusCode::CONFLICT, "POLICY_VIOLATION"),
             Some(E::MessageTooLarge) => (StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE"),

@@ -74,6 +74,7 @@ impl Client {
 enum Route<'a> {
     Atomic,
     Offsets(&'a str),
+    Queues(&'a str),
     Proxy(proxy::Route<'a>),
     Ready,
     Unknown,
@@ -83,11 +84,13 @@ impl<'a> Route<'a> {
     fn of(path: &'a str) -> Self {
         let path = path.strip_suffix('/').unwrap_or(path);
         let group = path.strip_prefix("/v1/groups/").and_then(|rest| rest.strip_suffix("/offsets"));
-        match (path, group.filter(|group| !group.is_empty() && !group.contains('/'))) {
-            ("/v1/atomic", _) => Self::Atomic,
-            ("/status/ready", _) => Self::Ready,
-            (_, Some(group)) => Self::Offsets(group),
-            (_, None) => proxy::Route::of(path).map_or(Self::Unknown, Self::Proxy),
+        let is_one = |group: &&str| !group.is_empty() && !group.contains('/');
+        match (path, group.filter(is_one), path.strip_prefix("/v1/queues/").filter(is_one)) {
+            ("/v1/atomic", ..) => Self::Atomic,
+            ("/status/ready", ..) => Self::Ready,
+            (_, Some(group), _) => Self::Offsets(group),
+            (.., Some(group)) => Self::Queues(group),
+            _ => proxy::Route::of(path).map_or(Self::Unknown, Self::Proxy),
         }
     }
 
@@ -95,6 +98,7 @@ impl<'a> Route<'a> {
         match self {
             Self::Atomic => "atomic",
             Self::Offsets(_) => "offsets",
+            Self::Queues(_) => "queues",
             Self::Proxy(route) => route.label(),
             Self::Ready => "ready",
             Self::Unknown => "unknown",
@@ -104,11 +108,12 @@ impl<'a> Route<'a> {
     fn check_method(self, method: &Method) -> Result<(), Failure> {
         let allowed = match self {
             Self::Atomic => "POST",
-            Self::Offsets(_) | Self::Ready => "GET, HEAD",
+            Self::Offsets(_) | Self::Queues(_) | Self::Ready => "GET, HEAD",
             Self::Proxy(route) => route.methods(),
             Self::Unknown => {
                 let message = "no such route; see /brokers, /topics, /topics/{topic}/partitions/{partition}/records, \
-                               /consumers/{group}, /v1/atomic, /v1/groups/{group}/offsets and /status/ready";
+                               /consumers/{group}, /v1/atomic, /v1/groups/{group}/offsets, /v1/queues/{group} and \
+                               /status/ready";
                 return Err(Failure::new(StatusCode::NOT_FOUND, "NOT_FOUND", message));
             }
         };
@@ -183,6 +188,7 @@ async fn serve(
     let session = session.get_or_insert_with(|| Session::new(api, principal, client.host.clone()));
     match route {
         Route::Offsets(group) => offsets::list(session, group).await,
+        Route::Queues(group) => offsets::epoch(api, session, group).await,
         Route::Proxy(route) => {
             let (listener, instances, content) = (&*client.listener, &client.node.instances, Some(content));
             proxy::serve(route, &mut Call { api, session, listener, instances, peer, proof, head, content, share })

@@ -3,6 +3,7 @@
 use super::groups::offset_fetch::Fetching;
 use super::groups::offsets::{Fetches, offset_commit_applied};
 use super::proposals::Purpose;
+use super::request::queues::{QueueRequest, ShareRequest};
 use super::request::{
     Caller, ConsumerGroupHeartbeat, JoinGroup, MemberRef, OffsetCommit, OffsetFetch, Request, Response, Token,
 };
@@ -35,12 +36,6 @@ impl Leader {
             | Request::TxnOffsetCommit(_)
             | Request::AbortDenied(..)
             | Request::EndTxn(_) => self.route_transactional(cx, caller, token, request),
-            Request::JoinGroup(JoinGroup { member, .. }) if cx.machine.is_linked_group(&member.group) => {
-                cx.reply(token, Response::Refused(Refusal::Loading));
-            }
-            Request::ConsumerGroupHeartbeat(beat) if cx.machine.is_linked_group(&beat.group) => {
-                cx.reply(token, Response::Refused(Refusal::Loading));
-            }
             Request::JoinGroup(join) => self.join_group(cx, caller, token, join),
             Request::SyncGroup(sync) => self.groups.sync(cx.machine, cx.now, token, sync, &mut cx.out),
             Request::Heartbeat(member) => self.heartbeat(cx, caller, token, &member),
@@ -78,7 +73,8 @@ impl Leader {
             Request::LinkUpdate(id, update) => {
                 self.proposals.propose_change(cx, token, Command::LinkUpdate(id, update))
             }
-            Request::Atomic(atomic) => self.atomic_handler().atomic(cx, token, atomic),
+            Request::Atomic(atomic) => self.atomic_handler().atomic(cx, token, atomic, Vec::new()),
+            Request::Queue(request) => self.route_queue(cx, caller, token, *request),
             Request::ListTransactions => self.transactions.list_transactions(cx, token),
             Request::DescribeTransactions(ids) => self.transactions.describe_transactions(cx, token, &ids),
         }
@@ -138,6 +134,7 @@ impl Leader {
                 self.follow_fused(cx, &key, ended);
             }
             Purpose::Atomic => self.follow_atomic(cx, ticket, Some(outcome)),
+            Purpose::Queue => self.queues.ended(cx, &mut self.proposals, ticket, Some(outcome)),
             Purpose::Group(group) => self.group_handler().group_change_applied(cx, &group),
             Purpose::Link(token) => {
                 let Outcome::Link(result, topics) = outcome else { unreachable!("the outcome matches the command") };
@@ -193,6 +190,7 @@ impl Leader {
                 self.follow_fused(cx, &key, ended);
             }
             Purpose::Atomic => self.follow_atomic(cx, ticket, None),
+            Purpose::Queue => self.queues.ended(cx, &mut self.proposals, ticket, None),
             Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
             Purpose::LateTopics | Purpose::Link(None) | Purpose::FeatureLevel | Purpose::Nothing => {}
         }
@@ -227,6 +225,7 @@ impl Leader {
                 self.answer_fetches(cx, fetches);
             }
             Purpose::Group(group) => self.groups.write_timed_out(group, &mut cx.out),
+            Purpose::Queue => self.queues.timed_out(cx, ticket),
             Purpose::Topics(_) => self.proposals.put_back(ticket, Purpose::LateTopics),
             Purpose::Link(Some(_)) => self.proposals.put_back(ticket, Purpose::Link(None)),
             Purpose::ProducerId(_)
@@ -261,6 +260,24 @@ impl Leader {
         self.transaction_handler().transactional(cx, caller, token, request);
     }
 
+    /// An id belongs to one kind of group at a time.
+    fn route_queue(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: QueueRequest) {
+        let is_of_consumers = |id: &str| {
+            let has_offsets = cx.machine.group_offsets().group(id).is_some()
+                || self.offsets.commits.is_in_flight(id)
+                || self.transactions.stages_offsets_of(id);
+            (has_offsets || self.groups.get(id).is_some() || self.groups.consumer(id).is_some())
+                && !self.queues.owns(cx, id)
+        };
+        match request {
+            QueueRequest::Jobs(atomic, acks) => self.atomic_handler().atomic(cx, token, atomic, acks),
+            QueueRequest::Group(id, ShareRequest::Heartbeat(_) | ShareRequest::Reset(_)) if is_of_consumers(&id) => {
+                cx.reply(token, Response::Refused(Refusal::GroupIdNotFound));
+            }
+            other => self.queues.handle(cx, &mut self.proposals, (caller, token), other),
+        }
+    }
+
     fn route_offset_commit(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, commit: OffsetCommit) {
         if let Some(commit) = self.fused_commit_handler().outbox_commit(cx, caller, token, commit) {
             self.group_handler().offset_commit(cx, caller, token, commit);
@@ -284,6 +301,12 @@ impl Leader {
         beat: ConsumerGroupHeartbeat,
     ) {
         let group = beat.group.clone();
+        if cx.machine.is_linked_group(&group) {
+            return cx.reply(token, Response::Refused(Refusal::Loading));
+        }
+        if self.queues.owns(cx, &group) {
+            return cx.reply(token, Response::Refused(Refusal::GroupIdNotFound));
+        }
         let result = self.groups.consumer_heartbeat(cx.machine, cx.now, caller, beat, &mut cx.out);
         let response = result.map_or_else(Response::Refused, Response::Standing);
         self.groups.reply_logged(&group, token, response, &mut cx.out);
@@ -297,6 +320,12 @@ impl Leader {
     }
 
     fn join_group(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, join: JoinGroup) {
+        if cx.machine.is_linked_group(&join.member.group) {
+            return cx.reply(token, Response::Refused(Refusal::Loading));
+        }
+        if self.queues.owns(cx, &join.member.group) {
+            return cx.reply(token, Response::Refused(Refusal::InconsistentGroupProtocol));
+        }
         let known = Some(&join.member.member_id).filter(|id| !id.is_empty());
         let member = known.unwrap_or(&join.fresh_member_id).clone();
         self.groups.join(cx.machine, cx.now, caller, token, join, &mut cx.out);
@@ -325,6 +354,7 @@ impl Purpose {
             | Purpose::Arm(_)
             | Purpose::Fused(_)
             | Purpose::Atomic
+            | Purpose::Queue
             | Purpose::Group(_)
             | Purpose::FeatureLevel
             | Purpose::Nothing => None,

@@ -95,8 +95,9 @@ impl Leader {
     pub(super) fn follow_atomic(&mut self, cx: &mut EventContext<'_>, ticket: Ticket, outcome: Option<Outcome>) {
         let Some(ended) = self.atomic_handler().atomic_ended(cx, ticket, outcome) else { return };
         self.answer_fetches(cx, ended.fetches);
-        for (token, request) in ended.waiting {
-            self.atomic_handler().atomic(cx, token, request);
+        self.queues.jobs_settled(cx, &mut self.proposals, &ended.settled);
+        for (token, request, acks) in ended.waiting {
+            self.atomic_handler().atomic(cx, token, request, acks);
         }
     }
 

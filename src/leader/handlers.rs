@@ -78,6 +78,7 @@ impl Leader {
             groups: &mut self.groups,
             proposals: &mut self.proposals,
             commits: &mut self.offsets.commits,
+            queues: &self.queues,
             transactions: &self.transactions,
             settings: &self.settings,
         }

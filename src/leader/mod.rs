@@ -15,6 +15,7 @@
 //! - `transactions`: queues the requests of each transactional id, and keeps its open transaction in a `stage`, in
 //!   memory or in the log.
 //! - `groups`: membership under both protocols, committed offsets, and administration.
+//! - `queues`: share groups, with their members and locks.
 //! - `outbox`: the fused outbox, which commits a worker's records together with its offsets.
 //! - `cleanup`: expiry of unused ids, retention and compaction.
 //!
@@ -32,6 +33,7 @@ pub mod outbox;
 mod produce;
 mod proposals;
 mod queued;
+pub(crate) mod queues;
 mod reports;
 pub mod request;
 mod settings;
@@ -47,7 +49,7 @@ pub use stats::{GroupCounts, LeaderStats};
 
 use crate::state::Machine;
 use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
-use crate::types::{ConnectionId, LogIndex, Now, PartitionFacts, Refusal, Term};
+use crate::types::{ConnectionId, LogIndex, Now, PartitionFacts, Refusal, Term, TopicPartition};
 pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
@@ -121,7 +123,7 @@ impl EventContext<'_> {
 #[derive(Debug)]
 pub struct Leader {
     /// The settings in effect: the node's, overridden by the cluster's.
-    settings: LeaderSettings,
+    pub(crate) settings: LeaderSettings,
     node: settings::NodeSettings,
     role: Role,
     proposals: proposals::Proposals,
@@ -130,6 +132,7 @@ pub struct Leader {
     offsets: groups::offset_fetch::OffsetRequests,
     earlier_terms: transactions::connections::EarlierTerms,
     groups: Groups,
+    pub(crate) queues: queues::Queues,
     expiry: cleanup::expiry::Expiry,
     deletion_time: cleanup::clock_guard::DeletionTime,
     outbox: outbox::Outbox,
@@ -144,6 +147,7 @@ impl Leader {
             node: settings::NodeSettings::new(settings.clone()),
             settings,
             role: Role::Loading,
+            queues: queues::Queues::default(),
             proposals: proposals::Proposals::default(),
             transactions: transactions::Transactions::default(),
             produces: produce::Produces::default(),
@@ -178,6 +182,7 @@ impl Leader {
         self.stage_handler().start_placement(&mut cx);
         self.stage_handler().recover_stages(&mut cx);
         self.fused_commit_handler().expel_tainted(&mut cx);
+        self.queues.start_term(&mut cx, &mut self.proposals);
         self.follow_groups(&mut cx);
         cx.out
     }
@@ -196,6 +201,7 @@ impl Leader {
         self.transactions.end_term(&mut refuse);
         self.outbox.end_term().into_iter().for_each(|(token, refusal)| refuse(token, refusal));
         self.offsets.end_term(&mut refuse);
+        self.queues.end_term(&mut refuse);
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
         self.expiry = cleanup::expiry::Expiry::default();
         self.earlier_terms.term_ended();
@@ -266,6 +272,14 @@ impl Leader {
         cx.out
     }
 
+    /// Hands out the records of partitions that applied entries have changed. They are sorted.
+    pub(crate) fn touched(&mut self, machine: &Machine, now: Now, touched: &[TopicPartition]) -> Vec<Action> {
+        let (Role::Leading(term), true) = (self.role, self.queues.has_readers()) else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.queues.touched(&mut cx, &mut self.proposals, touched);
+        cx.out
+    }
+
     /// Proposes to raise the feature level to `level`, unless the cluster has reached it or a raise is in flight.
     ///
     /// The caller must know that every member supports `level`.
@@ -279,7 +293,7 @@ impl Leader {
     }
 
     /// Runs the timers that are due: transaction timeouts, promotions, idle grants, group timers, outbox flushes,
-    /// expiry.
+    /// locks of records, expiry.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
@@ -287,6 +301,7 @@ impl Leader {
         self.groups.handle_timeout(machine, now, &mut cx.out);
         self.follow_groups(&mut cx);
         self.flush_handler().flush_due(&mut cx);
+        self.queues.handle_timeout(&mut cx, &mut self.proposals);
         self.expire(&mut cx);
         cx.out
     }
@@ -294,8 +309,14 @@ impl Leader {
     /// Returns when [`Leader::handle_timeout`] is due next (monotonic ms), if ever.
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let Role::Leading(_) = self.role else { return None };
-        let flush = self.outbox.next_deadline_ms();
-        earliest([self.transactions.next_deadline_ms(), flush, self.groups.next_deadline_ms(), self.expiry.next_ms])
+        let (flush, queues) = (self.outbox.next_deadline_ms(), self.queues.next_deadline_ms());
+        earliest([
+            self.transactions.next_deadline_ms(),
+            flush,
+            queues,
+            self.groups.next_deadline_ms(),
+            self.expiry.next_ms,
+        ])
     }
 
     /// Proposes to delete the expired segments of these partitions, in entries of bounded size.
@@ -325,16 +346,19 @@ impl Leader {
     /// Starts to drain. The work begins with the next [`Leader::handle_timeout`], which is due at once.
     pub fn begin_drain(&mut self) {
         self.transactions.begin_drain();
+        self.queues.begin_drain();
     }
 
-    /// Returns whether the end of this term would abort no transaction, neither an open one nor the next.
+    /// Returns whether the end of this term would abort no transaction, neither an open one nor the next, and the
+    /// workers of share groups have had their time.
     pub fn is_drained(&self) -> bool {
-        self.transactions.is_drained()
+        self.transactions.is_drained() && self.queues.is_drained()
     }
 
     /// Stops draining, because the transfer was cancelled.
     pub fn end_drain(&mut self) -> Vec<Action> {
         self.transactions.end_drain();
+        self.queues.end_drain();
         Vec::new()
     }
 

@@ -51,6 +51,8 @@ pub(super) enum Purpose {
     Group(Arc<str>),
     /// Changes the link. No request waits once it has timed out.
     Link(Option<Token>),
+    /// Changes share groups. `Queues` has the waiting requests.
+    Queue,
     /// Raises the feature level.
     FeatureLevel,
     /// No request waits for the result.

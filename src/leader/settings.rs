@@ -14,6 +14,7 @@ use crate::state::configs::{Configs, LEADER_DEFAULT};
 use crate::state::security::rules::Rules;
 use crate::types::Now;
 use crate::types::acl::Policy;
+use crate::types::settings::group::{self, GroupDefaults};
 use crate::types::trees::CollectTree;
 
 /// The broker settings that the leader uses.
@@ -62,7 +63,7 @@ pub struct LeaderSettings {
     /// Present if ACLs are checked. A pattern then matches only the topics that its member may describe.
     pub policy: Option<Arc<Policy>>,
     /// This node's defaults for topic settings, by the names of the topic settings. It also has the settings for
-    /// retention that the node was given, by their own names.
+    /// retention and for groups that the node was given, by their own names.
     pub topic_defaults: BTreeMap<&'static str, String>,
 }
 
@@ -154,7 +155,19 @@ impl LeaderSettings {
         ] {
             *field = cluster.parsed(name).map_or(*field, |value: i64| value.saturating_mul(unit_ms));
         }
+        own.topic_defaults.extend(group::broker_names().filter_map(|name| Some((name, cluster.get(name)?.to_owned()))));
         own
+    }
+
+    /// Returns the defaults and bounds for the settings of one group.
+    pub(super) fn group_defaults(&self) -> GroupDefaults {
+        let session_ms = self.group_consumer_session_timeout_ms.to_string();
+        let interval_ms = self.group_consumer_heartbeat_interval_ms.to_string();
+        GroupDefaults::new(|name| match name {
+            "group.consumer.session.timeout.ms" => Some(session_ms.as_str()),
+            "group.consumer.heartbeat.interval.ms" => Some(interval_ms.as_str()),
+            _ => self.topic_defaults.get(name).map(String::as_str),
+        })
     }
 }
 
@@ -212,6 +225,7 @@ impl Leader {
     }
 
     fn use_settings(&mut self, settings: LeaderSettings) {
+        self.queues.defaults = settings.group_defaults();
         self.groups.change_settings(settings.clone());
         self.settings = settings;
     }
@@ -229,6 +243,7 @@ impl Leader {
 
 impl From<&Settings> for LeaderSettings {
     fn from(settings: &Settings) -> Self {
+        let given = settings.given_retention().into_iter().chain(settings.given_for_groups());
         Self {
             transaction_max_timeout_ms: settings.transaction_max_timeout_ms,
             entry_bytes_max: bytes(settings.txn_entry_bytes_max),
@@ -250,7 +265,7 @@ impl From<&Settings> for LeaderSettings {
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
             principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
             policy: settings.security.policy(),
-            topic_defaults: settings.defaults_for_topics().into_iter().chain(settings.given_retention()).collect_tree(),
+            topic_defaults: settings.defaults_for_topics().into_iter().chain(given).collect_tree(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
                 prefix: settings.outbox_fused_prefix.as_str().into(),

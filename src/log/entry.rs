@@ -272,6 +272,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::state::command::atomic::{Atomic, Writes};
+    use crate::state::command::queue::{Epoch, JobAck, Letters, QueueChange};
     use crate::state::command::{
         Batch, Chunks, Command, GroupOffsets, OffsetWrite, StagedOffsets, TxnChunk, TxnCommit, TxnFence, TxnStep,
     };
@@ -305,10 +307,22 @@ mod tests {
         proptest::collection::vec(offset, 0..4)
     }
 
+    fn queue_change() -> impl Strategy<Value = QueueChange> {
+        let of = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
+        let jobs = (batches(), any::<i64>()).prop_map(move |(batches, offset)| {
+            let writes = Writes { batches, ..Writes::default() };
+            let atomic = Atomic { writes, stamp: LogIndex(300), present_ms: 1, receipt: None };
+            QueueChange::Jobs(atomic.into(), vec![JobAck { group: "g".into(), epoch: Epoch::default(), of, offset }])
+        });
+        let letters = batch().prop_map(move |batch| Letters { group: "g".into(), of, offsets: vec![7], batch });
+        prop_oneof![jobs, letters.prop_map(QueueChange::Letters)]
+    }
+
     fn command() -> impl Strategy<Value = Command> {
         let producer = ProducerIdAndEpoch { producer_id: 7, epoch: 1 };
         prop_oneof![
             batches().prop_map(Command::Produce),
+            queue_change().prop_map(Command::Queue),
             (".{0,12}", offsets()).prop_map(|(group, offsets)| Command::OffsetCommit(GroupOffsets { group, offsets })),
             (".{0,12}", any::<u32>(), batches()).prop_map(move |(transactional_id, number, batches)| {
                 Command::TxnChunk(TxnChunk { transactional_id, producer, stage_id: None, number, batches })

@@ -36,6 +36,7 @@ pub mod entry;
 mod error;
 pub mod fatal;
 mod handle;
+mod letters;
 pub mod metrics;
 pub(crate) mod offline;
 pub mod options;

@@ -11,8 +11,17 @@ pub use super::peers::store_report::StoreReport;
 pub use super::raft::applied::{Applied, take_applied};
 use super::{Archiving, Log};
 use crate::segments::{Segments, Stable};
+use crate::state::Machine;
+use crate::state::queues::ShareGroup;
 use crate::store::{BLOCK_BYTES, Store, StoreError};
 use crate::types::{Offset, TopicPartition};
+
+/// The requests, responses and entries of share groups.
+pub mod queues {
+    pub use crate::leader::request::queues::*;
+    pub use crate::state::command::queue::{Epoch, GroupConfigChange, JobAck, Mark, QueueChange, ShareChange};
+    pub use crate::types::offset_map::push_merged;
+}
 
 /// Returns options for a backup and tiered storage, with times so short that a run of some seconds meets them all.
 pub fn archiving(store: Store, backup_retention: Duration) -> Archiving {
@@ -89,6 +98,13 @@ pub fn stability(segments: &Segments, of: TopicPartition) -> Option<Stability> {
 pub fn restorable(store: &Store) -> Result<Vec<Restorable>, StoreError> {
     let ranges = async { Outline::read(store).await?.ranges(store).await };
     crate::os::block_on(&tokio::runtime::Handle::current(), ranges)
+}
+
+impl Machine {
+    /// Returns a group's settings and queues.
+    pub fn share_group(&self, id: &str) -> Option<&ShareGroup> {
+        self.share_groups().entry(id).map(|group| &**group)
+    }
 }
 
 impl Log {

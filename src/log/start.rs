@@ -323,6 +323,7 @@ pub fn looks(
 ) {
     runtime.spawn_boxed(retention::run(replica.clone(), sequencer.clone(), retention_every));
     runtime.spawn_boxed(compaction::run(replica.clone(), sequencer.clone(), compaction_every));
+    runtime.spawn_boxed(super::letters::run(replica.clone(), sequencer.clone()));
 }
 
 /// Creates the membership component and starts its background tasks.

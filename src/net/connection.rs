@@ -8,7 +8,8 @@
 //! The others still make progress, because the leader works without being polled.
 //!
 //! A connection closes after a malformed request, a request that cannot be answered, the end of input, or a shutdown.
-//! It then stops reading, sends the responses to the earlier requests, and ends.
+//! It then stops reading, sends the responses to the earlier requests, and ends. With a ShareFetch pending, the end of
+//! input closes it at once.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -165,6 +166,10 @@ impl<S: Service> Connection<S> {
                         progress = true;
                     }
                 }
+            }
+            let locks_records = |next: &Waiting| crate::api::APIS[next.called.row].ends_with_client();
+            if matches!(self.ending, Some(End::ByClient | End::Socket(_))) && self.queue.iter().any(locks_records) {
+                return Poll::Ready(Ok(()));
             }
             if self.ending.is_some() && self.queue.is_empty() && self.write_queue.is_done() {
                 return Poll::Ready(Ok(()));

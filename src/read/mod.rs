@@ -8,6 +8,7 @@ mod memory;
 mod partition;
 mod plan;
 pub mod sessions;
+pub(crate) mod spans;
 #[cfg(test)]
 mod tests;
 mod waiters;

@@ -34,6 +34,7 @@ pub mod partitions;
 mod produce;
 pub mod producers;
 mod public_ids;
+pub(crate) mod queues;
 mod restored;
 pub mod security;
 pub mod snapshot;
@@ -97,6 +98,9 @@ pub struct Machine {
     /// What feature level 3 adds to the link, and what outlasts it. State format 13 stores it.
     #[serde(skip)]
     pub(crate) moves: link::Moves,
+    /// Share groups, and the settings of groups. State format 13 stores them.
+    #[serde(skip)]
+    pub(crate) share_groups: queues::ShareGroups,
 }
 
 /// The index, term and time of an entry. A command may depend only on these, on its own fields and on the state.
@@ -121,6 +125,9 @@ impl Machine {
         let moves_rows = !(effects.trimmed.is_empty() && effects.deleted.is_empty() && effects.reconfigured.is_empty());
         if moves_rows && !self.archive.is_unused() {
             self.follow_in_archive(at, &mut effects);
+        }
+        if !(effects.trimmed.is_empty() && effects.deleted.is_empty()) {
+            self.follow_in_queues(at, &effects);
         }
         self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);
         (effects, outcome)
@@ -188,6 +195,7 @@ impl Machine {
             }
             Command::Link(change) => self.apply_link(at, change, effects),
             Command::LinkUpdate(id, update) => self.apply_link_update(at, (*id, update), effects),
+            Command::Queue(change) => self.apply_queue(at, change, effects),
         }
     }
 
@@ -217,7 +225,9 @@ impl Machine {
                 self.transactions.begin_term();
                 self.groups.begin_term();
                 if term.0 - last_term.0 >= arrivals::RECOVERY_TERM_STEP {
-                    self.skip_lost_ids(At { index, term, now_ms: 0 });
+                    let at = At { index, term, now_ms: 0 };
+                    self.skip_lost_ids(at);
+                    self.share_groups.replace_epochs(at);
                 }
             }
         }

@@ -16,13 +16,19 @@ use super::PartitionId;
 
 /// The tag of the field. No KIP uses a tag this high.
 pub(crate) const TAG: i32 = 0x4b42;
+/// The tag of a request with `acks`, which follow the rest. Under [`TAG`] an earlier release would ignore them, and
+/// store the outputs.
+pub(crate) const ACKS_TAG: i32 = 0x4b47;
 /// What the schema registry sends as the hash of a body. No request over HTTP has it.
 pub(crate) const REGISTRY_BODY_HASH: [u8; 16] = [0; 16];
+/// The refusal during an upgrade.
+pub(crate) const NOT_UPGRADED: &str =
+    "atomic writes need feature level 2, and `acks` feature level 3: upgrade every node";
 /// The most bytes of a request's body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 << 20;
 /// The most records of a request.
 pub(crate) const RECORDS_MAX: usize = 10_000;
-/// The most batches, the most offsets, and the most conditions of a request.
+/// The most batches, offsets, conditions and acknowledgements of a request, each.
 pub(crate) const PARTS_MAX: usize = 1_000;
 /// The longest idempotency key.
 pub(crate) const KEY_BYTES_MAX: usize = 255;
@@ -109,6 +115,16 @@ pub(crate) struct WireCondition {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WireAck {
+    pub group: String,
+    pub epoch: String,
+    pub topic: String,
+    pub partition: PartitionId,
+    pub offset: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireRequest<'a> {
     /// The idempotency key as it was sent, and the hash of the body. The leader adds the principal.
     pub key: Option<(String, [u8; 16])>,
@@ -116,14 +132,30 @@ pub(crate) struct WireRequest<'a> {
     pub records: AtMost<WireRecord<'a>, RECORDS_MAX>,
     pub offsets: AtMost<WireOffset, PARTS_MAX>,
     pub conditions: AtMost<WireCondition, PARTS_MAX>,
+    #[serde(skip)]
+    pub acks: AtMost<WireAck, PARTS_MAX>,
 }
 
-impl WireRequest<'_> {
+impl<'a> WireRequest<'a> {
+    /// Returns the tag and the content of the field, which has about this size.
+    pub fn encode(&self, bytes: usize) -> (i32, Vec<u8>) {
+        let (tag, encoded) = match self.acks.0.is_empty() {
+            true => (TAG, postcard::to_extend(self, Vec::with_capacity(bytes))),
+            false => (ACKS_TAG, postcard::to_extend(&(self, &self.acks), Vec::with_capacity(bytes))),
+        };
+        (tag, encoded.expect("the request can be encoded into memory"))
+    }
+
+    pub fn decode(tag: i32, field: &'a [u8]) -> Option<Self> {
+        let (request, rest) = postcard::take_from_bytes(field).ok()?;
+        Some(if tag == ACKS_TAG { Self { acks: postcard::from_bytes(rest).ok()?, ..request } } else { request })
+    }
+
     /// Makes the checks that need no state. The error names the field.
     pub fn check(&self) -> Result<(), String> {
         let (records, offsets, conditions) = (&self.records.0, &self.offsets.0, &self.conditions.0);
-        if records.is_empty() && offsets.is_empty() {
-            return Err("a request needs a record or an offset".to_owned());
+        if records.is_empty() && offsets.is_empty() && self.acks.0.is_empty() {
+            return Err("a request needs a record or an offset, or `acks`".to_owned());
         }
         if self.key.as_ref().is_some_and(|(key, _)| !is_valid_key(key)) {
             return Err(format!("Idempotency-Key must have 1 to {KEY_BYTES_MAX} visible ASCII characters"));
@@ -150,6 +182,17 @@ impl WireRequest<'_> {
             }
             if !seen.insert((&offset.group, &offset.topic, offset.partition)) {
                 return Err(format!("offsets[{at}] repeats the group and the partition of an earlier offset"));
+            }
+        }
+        let mut seen = std::collections::BTreeSet::new();
+        for (at, ack) in self.acks.0.iter().enumerate() {
+            at_least("acks", at, "partition", Some(ack.partition.into()), 0)?;
+            at_least("acks", at, "offset", Some(ack.offset), 0)?;
+            if !(1..=i16::MAX as usize).contains(&ack.group.len()) {
+                return Err(format!("acks[{at}].group must have 1 to {} bytes", i16::MAX));
+            }
+            if !seen.insert((&ack.group, &ack.topic, ack.partition, ack.offset)) {
+                return Err(format!("acks[{at}] repeats an earlier acknowledgement"));
             }
         }
         conditions.iter().enumerate().try_for_each(|(at, condition)| {
@@ -180,4 +223,6 @@ pub(crate) enum WireResponse {
     NoLeader,
     /// This try may be written.
     Unknown,
+    /// The positions of the `acks` that name no open record.
+    NotOpen(Vec<usize>),
 }

@@ -172,6 +172,20 @@ pub enum Refusal {
     /// POLICY_VIOLATION.
     #[error("policy violation")]
     PolicyViolation,
+
+    // --- share groups ------------------------------------------------------------------------------
+    /// INVALID_RECORD_STATE: the member has no lock on a record that it acknowledges.
+    #[error("the member has no lock on the record")]
+    InvalidRecordState,
+    /// SHARE_SESSION_NOT_FOUND.
+    #[error("share session not found")]
+    ShareSessionNotFound,
+    /// INVALID_SHARE_SESSION_EPOCH.
+    #[error("invalid share session epoch")]
+    InvalidShareSessionEpoch,
+    /// SHARE_SESSION_LIMIT_REACHED.
+    #[error("group.share.max.share.sessions, or the memory for share groups, is used up")]
+    ShareSessionLimitReached,
 }
 
 impl Refusal {

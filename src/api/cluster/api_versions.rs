@@ -5,8 +5,8 @@
 //! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists only this API.
 //!   The client then asks again (KIP-511). Given all APIs, franz-go would not, and would never send its software name.
 //!   The response header is always v0.
-//! - `transaction.version` is finalized at 2 (or 0) and `group.version` at 1 (KIP-848). The features epoch is always 0,
-//!   so it never decreases. `kraft.version` is not advertised.
+//! - `transaction.version` is finalized at 2 (or 0), `group.version` at 1 (KIP-848) and `share.version` at 2. The
+//!   features epoch is always 0, so it never decreases. `kraft.version` is not advertised.
 //! - The software name decides how batches in a transaction are acknowledged, and which error reports a lost
 //!   transaction. An invalid name gets INVALID_REQUEST, as in Kafka.
 
@@ -22,6 +22,8 @@ use crate::api::{Call, Malformed, Reply};
 
 /// The feature that advertises the consumer group protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
+/// The feature that advertises share groups (KIP-932), from version 2 on with dead letters (KIP-1191).
+const SHARE_VERSION: &str = "share.version";
 /// The feature that advertises version 2 of the transaction protocol (KIP-890).
 const TRANSACTION_VERSION: &str = "transaction.version";
 
@@ -39,7 +41,11 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             return Ok(Reply::now(&refused, call.version));
         }
         Arc::make_mut(call.caller).set_software(name, version);
-        let levels = [(GROUP_VERSION, 1, 1), (TRANSACTION_VERSION, 2, call.api.settings.transaction_version)];
+        let levels = [
+            (GROUP_VERSION, 1, 1),
+            (SHARE_VERSION, 2, 2),
+            (TRANSACTION_VERSION, 2, call.api.settings.transaction_version),
+        ];
         // KAFKA-17011: clients of v3 cannot parse a feature whose minimum is 0.
         let min = i16::from(call.version == 3);
         let supported = levels.iter().map(|(name, max, _)| {

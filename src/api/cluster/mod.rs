@@ -5,7 +5,7 @@
 //!   MISMATCHED_ENDPOINT_TYPE. v2 can include fenced brokers (KIP-1073); there are none.
 //! - While no leader is known, FindCoordinator waits briefly for one.
 //! - FindCoordinator v1 adds the key type (0 for a group, 1 for a transaction) and v4 several keys (KIP-699). Any other
-//!   key type gets INVALID_REQUEST. That includes share groups (type 2), which are not supported.
+//!   key type gets INVALID_REQUEST. That includes the share coordinator (type 2), which only brokers look for.
 //! - A repeated key is answered once, so that a small request cannot cause a huge response.
 
 pub mod api_versions;

@@ -2,12 +2,14 @@
 //!
 //! - AlterConfigs replaces all settings of a resource. IncrementalAlterConfigs (KIP-339) sets and deletes single
 //!   settings, and appends to or subtracts from lists.
-//! - Topic settings can be changed, and so can the cluster-wide broker settings (empty resource name) that
+//! - Topic and group settings can be changed, and so can the cluster-wide broker settings (empty resource name) that
 //!   `config::cluster` lists. The settings of a single broker cannot be changed through these APIs.
 //! - As in Redpanda, `replication.factor` changes a topic's factor, and stays as it is if AlterConfigs omits it.
 //! - Each resource is validated separately. One invalid setting leaves the whole resource unchanged.
+//! - The changes of groups are one entry, and all others are another. Either may fail alone.
 //! - A list operation starts from the applied value. If two race, the later one overwrites the earlier.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -18,26 +20,26 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
+use super::groups;
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
 use crate::api::resources::level::check_level;
-use crate::api::resources::{registry, replicas, tiering};
+use crate::api::resources::{BROKER, GROUP, TOPIC, registry, replicas, tiering};
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
-use crate::config::limits::TOPIC_CONFIGS_MAX;
+use crate::config::limits::{ENTRY_METADATA_BYTES_MAX, TOPIC_CONFIGS_MAX};
+use crate::leader::request::queues::QueueRequest;
 use crate::leader::request::{Request, Response};
 use crate::state::Machine;
+use crate::state::command::queue::GroupConfigChange;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::topics::Topic;
 use crate::types::settings::declared::{self, REPLICATION_FACTOR};
+use crate::types::settings::group::GroupDefaults;
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::{
     SettingType, broker_setting, check_together, read_topic_config, topic_config_name, topic_setting,
 };
 use crate::types::trees::CollectTree;
-
-/// Kafka's `ConfigResource.Type`.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 /// Kafka's `AlterConfigOp.OpType`.
 const SET: i8 = 0;
@@ -58,8 +60,17 @@ struct ResourceParams {
 /// Settings by name.
 type Values = BTreeMap<String, String>;
 
-/// Each resource of a request, in order, with its changes or its error.
-type Plan = Vec<(ResourceParams, Result<Vec<ConfigChange>, Fault>)>;
+/// The outcome of validating a request.
+#[derive(Default)]
+struct Plan {
+    /// Each resource, in order, with its error.
+    results: Vec<(ResourceParams, Option<Fault>)>,
+    /// The changes of topics and of the cluster.
+    changes: Vec<ConfigChange>,
+    of_groups: Vec<GroupConfigChange>,
+    /// About the size of `of_groups` in an entry.
+    group_bytes: usize,
+}
 
 /// Answers AlterConfigs.
 ///
@@ -136,25 +147,28 @@ fn alter(
     }
     let of_node = call.api.settings.running.read().clone();
     let members = call.api.cluster.status().members.len();
-    let plan = call.api.log.read(|machine| plan(requested, api, machine, &of_node, members));
-    let changes: Vec<ConfigChange> =
-        plan.iter().flat_map(|(_, planned)| planned.as_ref().ok().into_iter().flatten().cloned()).collect();
-    let faults = |plan: Plan| plan.into_iter().map(|(requested, planned)| (requested, planned.err())).collect();
-    if validate_only || changes.is_empty() {
-        return Reply::Now(respond(faults(plan)));
+    let Plan { mut results, changes, of_groups, .. } =
+        call.api.log.read(|machine| plan(requested, api, machine, &of_node, members));
+    if validate_only || changes.is_empty() && of_groups.is_empty() {
+        return Reply::Now(respond(results));
     }
+    let others = (!changes.is_empty()).then(|| call.submit(Request::AlterConfigs(changes)));
+    let groups = (!of_groups.is_empty()).then(|| call.submit(QueueRequest::Configure(of_groups).into()));
     let (caller, version) = (Arc::clone(call.caller), call.version);
-    call.answer(Request::AlterConfigs(changes), move |response| match response {
-        Response::Done => Some(respond(faults(plan))),
-        Response::Refused(refusal) => {
-            let code = errors::code(refusal, api, version, &caller);
-            let refused = || Fault { code, message: refusal.to_string() };
-            let one = |(requested, planned): (ResourceParams, Result<_, Fault>)| {
-                (requested, Some(planned.err().unwrap_or_else(refused)))
+    Reply::later(async move {
+        for (submitted, is_of_groups) in [(others, false), (groups, true)] {
+            let Some(submitted) = submitted else { continue };
+            let refusal = match submitted.await.ok()? {
+                Response::Done => continue,
+                Response::Refused(refusal) => refusal,
+                _ => return None,
             };
-            Some(respond(plan.into_iter().map(one).collect()))
+            let code = errors::code(refusal, api, version, &caller);
+            for (_, fault) in results.iter_mut().filter(|(of, _)| (of.kind == GROUP) == is_of_groups) {
+                fault.get_or_insert_with(|| Fault { code, message: refusal.to_string() });
+            }
         }
-        _ => None,
+        Some(respond(results))
     })
 }
 
@@ -163,18 +177,45 @@ fn plan(requested: Vec<ResourceParams>, api: ApiKey, machine: &Machine, of_node:
     for one in &requested {
         *times.entry((one.kind, one.name.clone())).or_default() += 1;
     }
-    let one = |requested: ResourceParams| {
+    let (mut plan, defaults) = (Plan::default(), LazyCell::new(|| groups::defaults(machine.configs(), of_node)));
+    for requested in requested {
         let planned = if times[&(requested.kind, requested.name.clone())] > 1 {
             Err((E::InvalidRequest, "Each resource must appear at most once.".to_owned()))
+        } else if requested.kind == GROUP {
+            plan.add_group(&requested, machine, &defaults)
         } else {
-            changes(&requested, machine, of_node, members)
+            changes(&requested, machine, of_node, members).map(|changes| plan.changes.extend(changes))
         };
-        (requested, planned.map_err(|(error, message)| fault(api, error, message)))
-    };
-    requested.into_iter().map(one).collect()
+        plan.results.push((requested, planned.err().map(|(error, message)| fault(api, error, message))));
+    }
+    plan
 }
 
-/// Validates one resource and returns its changes. `of_node` holds this node's own settings.
+impl Plan {
+    /// Validates the settings of one group, and adds its changes.
+    fn add_group(
+        &mut self,
+        requested: &ResourceParams,
+        machine: &Machine,
+        defaults: &GroupDefaults,
+    ) -> Result<(), (E, String)> {
+        if self.group_bytes > ENTRY_METADATA_BYTES_MAX {
+            return Err((E::PolicyViolation, "The request changes too many groups. Split it.".to_owned()));
+        }
+        let given = groups::given(machine.share_groups(), &requested.name)?;
+        let wanted = wanted(requested, if requested.replaces { Values::new() } else { given.clone() }, &given)?;
+        let wanted = groups::read(wanted, &given, defaults, machine.feature_level())
+            .map_err(|message| (E::InvalidConfig, message))?;
+        let group: Arc<str> = requested.name.as_str().into();
+        for (name, value) in differences(&given, &wanted) {
+            self.group_bytes += group.len() + name.len() + value.as_ref().map_or(0, String::len);
+            self.of_groups.push(GroupConfigChange { group: group.clone(), name, value });
+        }
+        Ok(())
+    }
+}
+
+/// Validates any other resource and returns its changes. `of_node` holds this node's own settings.
 fn changes(
     requested: &ResourceParams,
     machine: &Machine,
@@ -205,14 +246,15 @@ fn changes(
         }
         other => return Err((E::InvalidRequest, format!("Unsupported resource type: {other}"))),
     };
+    let change = |(name, value)| ConfigChange { resource: resource.clone(), name, value };
+    Ok(differences(&given, &wanted).into_iter().map(change).collect())
+}
+
+/// Returns the settings that change, each with its new value.
+fn differences(given: &Values, wanted: &Values) -> Vec<(String, Option<String>)> {
     let names: BTreeSet<&String> = given.keys().chain(wanted.keys()).collect_tree();
     let changed = names.into_iter().filter(|name| given.get(*name) != wanted.get(*name));
-    let change = |name: &String| ConfigChange {
-        resource: resource.clone(),
-        name: name.clone(),
-        value: wanted.get(name).cloned(),
-    };
-    Ok(changed.map(change).collect())
+    changed.map(|name| (name.clone(), wanted.get(name).cloned())).collect()
 }
 
 /// Returns what is stored for a topic after the request.
@@ -284,6 +326,7 @@ fn wanted(requested: &ResourceParams, mut wanted: Values, given: &Values) -> Res
         let text = value.as_deref().unwrap_or_default();
         let (name, text) = &match requested.kind {
             TOPIC => (topic_config_name(typed), text.to_owned()),
+            GROUP => (names::normalized(typed), text.to_owned()),
             _ => names::renamed(BROKER_NAMES, typed, text),
         };
         let value = value.as_ref().map(|_| text);
@@ -353,13 +396,12 @@ mod tests {
     fn changed(requested: ResourceParams) -> Result<Vec<String>, i16> {
         let given = [("retention.ms", "5"), ("cleanup.policy", "compact"), ("redpanda.x", "1")];
         let machine = sample::machine(&[("a", 1, &given)]);
-        let (_, planned) =
-            plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine, &Values::new(), 3).remove(0);
+        let mut plan = plan(vec![requested], ApiKey::IncrementalAlterConfigs, &machine, &Values::new(), 3);
         let one = |change: ConfigChange| match change.value {
             Some(value) => format!("{}={value}", change.name),
             None => change.name,
         };
-        planned.map(|changes| changes.into_iter().map(one).collect()).map_err(|fault| fault.code)
+        plan.results.remove(0).1.map_or(Ok(plan.changes.into_iter().map(one).collect()), |fault| Err(fault.code))
     }
 
     #[test]
@@ -421,6 +463,7 @@ mod tests {
         assert_eq!(refused(BROKER, "", "num.partitions"), 42, "at feature level 0");
         assert_eq!(refused(BROKER, "", "max.connections"), 42);
         assert_eq!(refused(BROKER, "", "no.such.setting"), 42);
+        assert_eq!(refused(GROUP, "g", "katomic.share.retry.backoff.ms"), 40, "at feature level 0");
         assert_eq!(refused(8, "1", "kafka"), 42);
         assert_eq!(
             changed(params(BROKER, "1", false, &[("leader.replication.throttled.rate", DELETE, None)])),
@@ -430,6 +473,6 @@ mod tests {
         assert_eq!(brokers, Ok(vec!["log.retention.ms=1".into()]));
         let twice = (0..2).map(|_| params(TOPIC, "a", false, &[("retention.ms", SET, Some("1"))])).collect();
         let plan = plan(twice, ApiKey::AlterConfigs, &sample::machine(&[("a", 1, &[])]), &Values::new(), 3);
-        assert!(plan.iter().all(|(_, planned)| planned.as_ref().is_err_and(|fault| fault.code == 42)));
+        assert!(plan.results.iter().all(|(_, fault)| fault.as_ref().is_some_and(|fault| fault.code == 42)));
     }
 }

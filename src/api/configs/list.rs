@@ -1,8 +1,8 @@
 //! ListConfigResources (key 74, versions 0–1): lists the resources that DescribeConfigs can describe.
 //!
 //! - v0 lists client metrics subscriptions (KIP-1000). v1 lists the requested resource types, or all (KIP-1142).
-//! - Only topics and brokers are listed, because groups, loggers and client metrics have no settings here. Kafka also
-//!   lists each broker as a logger.
+//! - Brokers, topics and the groups that have settings are listed. Loggers and client metrics have no settings here.
+//!   Kafka also lists each broker as a logger.
 //! - A type that the version does not define fails the whole request with UNSUPPORTED_VERSION, as in Kafka.
 
 use kafka_protocol::error::ResponseError as E;
@@ -11,14 +11,13 @@ use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigRes
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::errors::told;
-use crate::api::resources::{BROKER, TOPIC};
+use crate::api::resources::{BROKER, GROUP, TOPIC};
 use crate::api::view::id;
 use crate::api::{Call, Malformed, Reply};
 
 /// The values of Kafka's `ConfigResource.Type` that have no settings here.
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
 
 /// Answers ListConfigResources.
 ///
@@ -44,6 +43,11 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     if requested.contains(&TOPIC) {
         let topics = call.api.log.read(|machine| machine.topics().clone());
         resources.extend(topics.iter().map(|topic| resource(TOPIC, topic.name.clone())));
+    }
+    if requested.contains(&GROUP) {
+        let groups = call.api.log.read(|machine| machine.share_groups().clone());
+        let configured = groups.entries().filter(|(_, group)| !group.configs.is_empty());
+        resources.extend(configured.map(|(id, _)| resource(GROUP, id.to_string())));
     }
     Ok(Reply::now(&ListConfigResourcesResponse::default().with_config_resources(resources), call.version))
 }

@@ -1,6 +1,7 @@
 //! DescribeConfigs (key 32, versions 1–4).
 //!
 //! - A topic returns every known setting with its value or default, plus any unknown setting that is stored for it.
+//! - A group returns every group setting with the value in effect. The first synonym has the value as it was set.
 //! - A broker returns the settings that Katomic knows, all as read-only. An empty broker name returns the settings that
 //!   were changed for the whole cluster. Any other resource type gets an error of its own.
 //! - v1 adds the source and synonyms (KIP-226), and v3 the type and documentation (KIP-569).
@@ -10,8 +11,10 @@
 //! - The store's keys are marked as sensitive, and their value is null.
 
 pub mod alter;
+mod groups;
 pub mod list;
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError as E;
@@ -24,12 +27,14 @@ use kafka_protocol::protocol::StrBytes;
 
 pub use super::resources::values::{Value, topic_values};
 use super::resources::values::{broker_values, changed_values, of_brokers};
-use super::resources::{BROKER, TOPIC, tiering};
+use super::resources::{BROKER, GROUP, TOPIC, tiering};
 use super::{ApiSettings, Call, Malformed, Reply};
 use crate::api::resources::faults::{Fault, check_name, fault};
+use crate::config::limits::DESCRIBED_GROUP_CONFIGS_MAX;
 use crate::config::settings::Settings;
 use crate::log::LogStatus;
 use crate::state::configs::Configs;
+use crate::state::queues::ShareGroups;
 use crate::state::topics::Topics;
 use crate::types::settings::{SettingType, declared};
 
@@ -42,23 +47,35 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let status = call.api.cluster.status();
     let settings = &call.api.settings;
     // Copy the state: reading it blocks apply, and a request may describe thousands of topics.
-    let (topics, configs) = call.api.log.read(|machine| (machine.topics().clone(), machine.configs().clone()));
-    Ok(Reply::now(&describe(&request, &topics, &configs, &status, settings, call.version), call.version))
+    let (topics, groups, configs) =
+        call.api.log.read(|it| (it.topics().clone(), it.share_groups().clone(), it.configs().clone()));
+    Ok(Reply::now(&describe(&request, &topics, &groups, &configs, &status, settings, call.version), call.version))
 }
 
 fn describe(
     request: &DescribeConfigsRequest,
     topics: &Topics,
+    groups: &ShareGroups,
     configs: &Configs,
     status: &LogStatus,
     settings: &ApiSettings,
     version: i16,
 ) -> DescribeConfigsResponse {
+    let defaults = LazyCell::new(|| groups::defaults(configs, &settings.running.read()));
+    let mut room = 0..DESCRIBED_GROUP_CONFIGS_MAX;
     let one = |resource: &DescribeConfigsResource| {
         let out = DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone());
-        match values(resource, topics, configs, status, settings) {
+        let described = match resource.resource_type {
+            GROUP if room.next().is_none() => {
+                Err((E::PolicyViolation, format!("A request may describe {DESCRIBED_GROUP_CONFIGS_MAX} groups.")))
+            }
+            GROUP => groups::given(groups, &resource.resource_name)
+                .map(|given| groups::values(&given, &defaults, |name| of_brokers(configs, settings, name))),
+            _ => values(resource, topics, configs, status, settings),
+        };
+        match described {
             Ok(values) => {
                 let is_requested = |value: &Value| match &resource.configuration_keys {
                     Some(keys) if !keys.is_empty() => keys.iter().any(|key| key.as_str() == value.name),
@@ -200,7 +217,15 @@ mod tests {
             .with_include_synonyms(true)
             .with_include_documentation(version >= 3);
         let (status, settings) = (sample::status(1, Some(1)), sample::settings());
-        let response = describe(&request, machine.topics(), machine.configs(), &status, &settings, version);
+        let response = describe(
+            &request,
+            machine.topics(),
+            machine.share_groups(),
+            machine.configs(),
+            &status,
+            &settings,
+            version,
+        );
         let mut bytes = crate::api::whole(&encode(&response, version));
         Decodable::decode(&mut bytes, version).expect("own bytes are read")
     }
@@ -226,6 +251,14 @@ mod tests {
             let documentation = message_bytes.documentation.as_ref().map_or("", |text| text.as_str());
             assert_eq!(!documentation.is_empty(), version >= 3);
         }
+    }
+
+    #[test]
+    fn describe_configs_answers_a_limited_number_of_groups_whether_or_not_they_exist() {
+        let results = ask(["", "a", "b"].map(|id| resource(GROUP, id)).into(), 4).results;
+        let codes: Vec<i16> = results.iter().map(|result| result.error_code).collect();
+        assert_eq!(codes, [E::InvalidRequest.code(), 0, E::PolicyViolation.code()]);
+        assert_eq!(value(&results[1], "share.delivery.count.limit").value, Some(text("5")));
     }
 
     #[test]

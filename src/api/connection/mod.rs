@@ -6,6 +6,7 @@ pub(super) mod guard;
 pub(super) mod link;
 pub(super) mod lockstep;
 pub(crate) mod login;
+pub(super) mod share_sessions;
 pub(super) mod stuck_offsets;
 pub(super) mod throttle;
 
@@ -26,6 +27,7 @@ use guard::Guard;
 use link::Link;
 use lockstep::Lockstep;
 use login::{Authenticator, Login};
+use share_sessions::ShareSessions;
 use stuck_offsets::StuckOffsets;
 use throttle::Throttle;
 
@@ -50,6 +52,8 @@ pub struct Api {
     pub(super) lockstep: Lockstep,
     /// Whether this connection's producer hangs before it sends its offsets.
     pub(super) stuck_offsets: StuckOffsets,
+    /// The share sessions that this connection has opened.
+    pub(super) share_sessions: ShareSessions,
     /// Which topics and partitions the file system can hold.
     pub(super) folders: Folders,
     /// False with `katomic.produce.validation=uncompressed`.
@@ -80,6 +84,7 @@ impl Api {
             backlog: Backlog::default(),
             lockstep: Lockstep::default(),
             stuck_offsets: StuckOffsets::default(),
+            share_sessions: ShareSessions::default(),
             folders: Folders::default(),
             validates_compressed: true,
             guard: Arc::default(),
@@ -170,6 +175,7 @@ impl Api {
             link.set_relayed();
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
-        Self { link, gaps, backlog, lockstep, stuck_offsets, login, throttle, ..self.clone() }
+        let share_sessions = ShareSessions::default();
+        Self { link, gaps, backlog, lockstep, stuck_offsets, share_sessions, login, throttle, ..self.clone() }
     }
 }

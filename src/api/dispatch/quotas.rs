@@ -15,6 +15,7 @@ use kafka_protocol::protocol::Decodable;
 
 use crate::api::connection::throttle::Applied;
 use crate::api::reply::joined;
+use crate::api::schema::share::without_records;
 use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode};
 use crate::state::security::{QuotaKind, Quotas};
 use crate::types::TopicId;
@@ -24,12 +25,12 @@ use crate::types::acl::SECOND_NAME;
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Serves a request, and charges it to the quotas that apply.
-pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, mut frame: Frame) -> Result<Called, Fault> {
     let (key, version) = (APIS[frame.row].key, frame.version);
     let own_kind = match key {
         ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return api.route(caller, frame),
         ApiKey::Produce => Some(QuotaKind::Produce),
-        ApiKey::Fetch => Some(QuotaKind::Consume),
+        ApiKey::Fetch | ApiKey::ShareFetch => Some(QuotaKind::Consume),
         ApiKey::CreateTopics | ApiKey::CreatePartitions | ApiKey::DeleteTopics => Some(QuotaKind::Mutation),
         _ => None,
     };
@@ -49,6 +50,10 @@ pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, frame: 
     let partitions = if applied[0].0 == QuotaKind::Mutation { mutations(api, key, &frame).unwrap_or(0) } else { 0 };
     let began = Instant::now();
     let delayed_until = throttle.charge(&applied, |_| 0.0).map(|(debt, _)| began + debt.min(DELAY_MAX));
+    // Locks would run while the response is delayed.
+    if key == ApiKey::ShareFetch && delayed_until.is_some() {
+        frame.bytes = frame.body().and_then(|body| without_records(&frame.bytes, &body)).unwrap_or(frame.bytes);
+    }
     let called = api.route(caller, frame)?;
     let took = began.elapsed();
     throttle.charge_and_mute(&applied, |kind| match kind {
@@ -155,7 +160,7 @@ mod tests {
     #[test]
     fn throttle_time_is_patched_into_the_right_field_of_every_response_version() {
         use kafka_protocol::messages as m;
-        use kafka_protocol::protocol::{Encodable, Request};
+        use kafka_protocol::protocol::{Encodable, Message, Request};
 
         use crate::api::whole;
         let mut checked =
@@ -163,7 +168,7 @@ mod tests {
         macro_rules! check {
             ($($request:ident)*) => {$({
                 let row = APIS.iter().find(|row| row.key as i16 == m::$request::KEY).unwrap();
-                for version in row.served_from..=row.max {
+                for version in row.served_from..=row.max.min(m::$request::VERSIONS.max) {
                     let plain = <m::$request as Request>::Response::default();
                     let mut expected = BytesMut::from(&[0][..]);
                     if plain.clone().with_throttle_time_ms(7).encode(&mut expected, version).is_err() {
@@ -188,7 +193,9 @@ mod tests {
             AlterClientQuotasRequest DescribeUserScramCredentialsRequest AlterUserScramCredentialsRequest
             DescribeClusterRequest DescribeProducersRequest DescribeTransactionsRequest ListTransactionsRequest
             ConsumerGroupHeartbeatRequest ConsumerGroupDescribeRequest ListConfigResourcesRequest
-            DescribeTopicPartitionsRequest AddRaftVoterRequest RemoveRaftVoterRequest
+            DescribeTopicPartitionsRequest AddRaftVoterRequest RemoveRaftVoterRequest ShareGroupHeartbeatRequest
+            ShareGroupDescribeRequest ShareFetchRequest ShareAcknowledgeRequest DescribeShareGroupOffsetsRequest
+            AlterShareGroupOffsetsRequest DeleteShareGroupOffsetsRequest
         );
         assert_eq!(APIS.iter().find(|row| !checked.contains(&row.key)).map(|row| row.name), None);
     }

@@ -9,13 +9,10 @@ use kafka_protocol::messages::fetch_response::NodeEndpoint;
 use kafka_protocol::protocol::Encodable;
 
 use crate::api::Encoded;
+use crate::api::pieces::Pieces;
+use crate::read::ReadBatches;
 use crate::read::sessions::TopicKey;
-use crate::read::{ReadBatches, ReadPiece};
 use crate::types::records::aborted::AbortedTransaction;
-use crate::types::varint;
-
-/// Smaller pieces are copied into the surrounding buffer, which costs about as much as an entry in a vectored write.
-const PIECE_BYTES_MIN: usize = 512;
 
 /// First version with leader hints (KIP-951). The fields are older, but Kafka leaves them out before this version.
 pub const LEADER_HINTS: i16 = 16;
@@ -56,7 +53,7 @@ pub fn encode(
     partitions: &[PartitionAnswer],
     endpoints: &[NodeEndpoint],
 ) -> Encoded {
-    let mut out = Pieces { flexible: version >= 12, ..Pieces::default() };
+    let mut out = Pieces::new(version >= 12);
     out.head.put_i32(0); // throttle time
     if version >= 7 {
         out.head.put_i16(error);
@@ -84,13 +81,6 @@ pub fn encode(
         out.no_tagged_fields();
     }
     out.finish()
-}
-
-#[derive(Default)]
-struct Pieces {
-    flexible: bool,
-    head: BytesMut,
-    done: Encoded,
 }
 
 impl Pieces {
@@ -131,57 +121,14 @@ impl Pieces {
             _ => self.no_tagged_fields(),
         }
     }
-
-    fn piece(&mut self, piece: &ReadPiece) {
-        match piece {
-            ReadPiece::Memory(bytes) if bytes.len() < PIECE_BYTES_MIN => self.head.put_slice(bytes),
-            _ => {
-                if !self.head.is_empty() {
-                    self.done.push(self.head.split().freeze().into());
-                }
-                self.done.push(piece.clone());
-            }
-        }
-    }
-
-    /// Writes the length of an array or a byte string.
-    fn count(&mut self, count: usize) {
-        let count = u32::try_from(count).expect("a response is smaller than 2 GiB");
-        if self.flexible { self.varint(count + 1) } else { self.head.put_u32(count) }
-    }
-
-    fn string(&mut self, string: &str) {
-        let length = u16::try_from(string.len()).expect("a topic's name came in a string or is at most 249 bytes");
-        if self.flexible {
-            self.varint(u32::from(length) + 1)
-        } else {
-            self.head.put_u16(length)
-        }
-        self.head.put_slice(string.as_bytes());
-    }
-
-    fn no_tagged_fields(&mut self) {
-        if self.flexible {
-            self.head.put_u8(0);
-        }
-    }
-
-    fn varint(&mut self, value: u32) {
-        varint::write(value.into(), |byte| self.head.put_u8(byte));
-    }
-
-    fn finish(mut self) -> Encoded {
-        if !self.head.is_empty() {
-            self.done.push(self.head.freeze().into());
-        }
-        self.done
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::pieces::PIECE_BYTES_MIN;
     use crate::api::whole;
+    use crate::read::ReadPiece;
     use bytes::Bytes;
     use kafka_protocol::messages::TopicName;
     use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, LeaderIdAndEpoch, PartitionData};

@@ -44,6 +44,7 @@ use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::acl::Operation::Write;
 use crate::types::acl::ResourceType;
+use crate::types::atomic::{ACKS_TAG, TAG};
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicId, TopicPartition};
 use partition::{TopicInfo, locate};
 use records::Budget;
@@ -87,8 +88,8 @@ struct Parts {
 /// If the request cannot be decoded.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ProduceRequest = call.decode("Produce")?;
-    if let Some(payload) = request.unknown_tagged_fields.get(&crate::types::atomic::TAG) {
-        return atomic::handle(&call, &request, payload.clone());
+    if let Some((tag, payload)) = request.unknown_tagged_fields.iter().find(|(tag, _)| [TAG, ACKS_TAG].contains(tag)) {
+        return atomic::handle(&call, &request, (*tag, payload.clone()));
     }
     if let Some(step) = request.unknown_tagged_fields.get(&crate::types::restore::TAG) {
         return restore::handle(&call, &request, step);

@@ -1,7 +1,8 @@
-//! Topics and their settings, as far as the handlers of several subjects check and describe them.
+//! Topics, groups and their settings, as far as the handlers of several subjects check and describe them.
 
 pub(super) mod faults;
 pub(crate) mod folders;
+pub(super) mod groups;
 pub(super) mod level;
 pub(super) mod mirrors;
 pub(super) mod registry;
@@ -16,6 +17,7 @@ use crate::types::TopicId;
 /// Kafka's `ConfigResource.Type`.
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
 
 /// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS: Kafka's `AclOperation` codes as bits.
 pub(super) const TOPIC_OPERATIONS: i32 = 1 << 3 | 1 << 4 | 1 << 5 | 1 << 6 | 1 << 7 | 1 << 8 | 1 << 10 | 1 << 11;

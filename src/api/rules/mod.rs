@@ -4,12 +4,14 @@
 //! them from the request, and adds their errors to the handler's response. Names are checked before they are looked
 //! up, so a denial does not reveal whether the resource exists.
 //!
-//! Produce and Fetch ask [`Access`] in their handlers, so that their records are not decoded twice.
+//! Produce and Fetch ask [`Access`] in their handlers, so that their records are not decoded twice. So do the APIs of
+//! share groups that have versions which `kafka-protocol` lacks.
 
 pub(super) mod access;
 pub(super) mod cluster;
 pub(super) mod groups;
 pub(super) mod metadata;
+pub(super) mod queues;
 pub(super) mod subjects;
 pub(super) mod topics;
 pub(super) mod transactions;

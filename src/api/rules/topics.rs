@@ -17,15 +17,13 @@ use super::access::{Access, Resource, THE_CLUSTER};
 use super::{Decision, group, is_visible, take_denied, topic};
 use crate::api::Api;
 use crate::api::reply::wire;
-use crate::api::resources::TOPIC;
+use crate::api::resources::{GROUP, TOPIC};
 use crate::types::TopicId;
 use crate::types::acl::Operation::{
     Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read,
 };
 
 const DENIED: Option<StrBytes> = Some(StrBytes::from_static_str("Authorization failed."));
-/// The config resource type of a group.
-const GROUP: i8 = 32;
 
 /// Describe on each topic.
 pub fn list_offsets(request: &mut m::ListOffsetsRequest, access: &Access, _: &Api) -> Decision<m::ListOffsetsResponse> {

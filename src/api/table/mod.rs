@@ -8,7 +8,7 @@ use kafka_protocol::messages::ApiKey;
 use super::catalog::CATALOG;
 use super::rules::{IN_HANDLER, OPEN, rule};
 use super::security::{acls, quotas, sasl, users};
-use super::{cluster, configs, fetch, groups, produce, topics, transactions};
+use super::{cluster, configs, fetch, groups, produce, queues, topics, transactions};
 use row::When::{Always, If};
 use row::{ApiRow, row};
 
@@ -82,8 +82,15 @@ pub static APIS: &[ApiRow] = &[
     row(ApiKey::DescribeTopicPartitions, topics::describe::handle, rule!(metadata::describe_partitions))
         .needs_current_state(Always)
         .names_nodes(),
+    row(ApiKey::ShareGroupHeartbeat, queues::members::heartbeat, rule!(queues::heartbeat)),
+    row(ApiKey::ShareGroupDescribe, queues::members::describe, rule!(queues::describe)),
+    row(ApiKey::ShareFetch, queues::fetch::handle, IN_HANDLER).writes(),
+    row(ApiKey::ShareAcknowledge, queues::acknowledge::handle, IN_HANDLER).writes(),
     row(ApiKey::AddRaftVoter, cluster::voters::add, rule!(cluster::add_voter)),
     row(ApiKey::RemoveRaftVoter, cluster::voters::remove, rule!(cluster::remove_voter)),
+    row(ApiKey::DescribeShareGroupOffsets, queues::offsets::describe, IN_HANDLER),
+    row(ApiKey::AlterShareGroupOffsets, queues::resets::alter, rule!(queues::alter_offsets)).writes(),
+    row(ApiKey::DeleteShareGroupOffsets, queues::resets::delete, rule!(queues::delete_offsets)).writes(),
 ];
 
 // A frame carries one index for both lists.

@@ -59,7 +59,12 @@ impl ApiRow {
 
     /// Returns whether the response may wait as long as the client allows, for records or for a group's members.
     pub fn waits_on_purpose(&self) -> bool {
-        matches!(self.key, ApiKey::Fetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+        matches!(self.key, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
+    }
+
+    /// Returns whether the request must not be finished for a client that has gone, because it would lock records.
+    pub(crate) fn ends_with_client(&self) -> bool {
+        self.key == ApiKey::ShareFetch
     }
 
     pub(super) const fn served_from(mut self, version: i16) -> Self {

@@ -24,7 +24,7 @@ const HELD_MAX: usize = 8 << 20;
 const TOPIC_T: [u8; 16] = [0xee; 16];
 
 /// Their answers may wait for data or for other members.
-const MAY_WAIT: [&str; 3] = ["Fetch", "JoinGroup", "SyncGroup"];
+const MAY_WAIT: [&str; 4] = ["Fetch", "ShareFetch", "JoinGroup", "SyncGroup"];
 
 /// Decides what a request says. A failure shrinks to zeros: to the first of everything.
 struct Choices<'a>(std::slice::Iter<'a, u8>);

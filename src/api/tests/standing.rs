@@ -416,6 +416,50 @@ async fn codes(api: &Api, key: ApiKey, version: i16) -> Vec<i16> {
             response.results.into_iter().map(|result| result.error_code).collect()
         }
         _ if ANSWERED_ANYWHERE.contains(&key) => Vec::new(),
+        _ => vec![share_code(api, key, group(), topic_id).await],
+    }
+}
+
+/// The same for the APIs of share groups, each in the one version that `kafka-protocol` knows.
+async fn share_code(api: &Api, key: ApiKey, group: GroupId, topic_id: Uuid) -> i16 {
+    let member = StrBytes::from_static_str("m");
+    match key {
+        ApiKey::ShareGroupHeartbeat => {
+            let request = m::ShareGroupHeartbeatRequest::default().with_group_id(group).with_member_id(member);
+            ask::<_, m::ShareGroupHeartbeatResponse>(api, key, &request.with_member_epoch(1), 1).await.error_code
+        }
+        ApiKey::ShareGroupDescribe => {
+            let request = m::ShareGroupDescribeRequest::default().with_group_ids(vec![group]);
+            ask::<_, m::ShareGroupDescribeResponse>(api, key, &request, 1).await.groups[0].error_code
+        }
+        ApiKey::ShareFetch => {
+            let topic = m::share_fetch_request::FetchTopic::default().with_topic_id(topic_id);
+            let request = m::ShareFetchRequest::default().with_group_id(Some(group)).with_member_id(Some(member));
+            let request = request.with_topics(vec![topic.with_partitions(vec![Default::default()])]);
+            ask::<_, m::ShareFetchResponse>(api, key, &request, 1).await.responses[0].partitions[0].error_code
+        }
+        ApiKey::ShareAcknowledge => {
+            use m::share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
+            let batch = AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
+            let part = AcknowledgePartition::default().with_acknowledgement_batches(vec![batch]);
+            let topic = AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(vec![part]);
+            let request = m::ShareAcknowledgeRequest::default().with_group_id(Some(group)).with_member_id(Some(member));
+            let request = request.with_share_session_epoch(1).with_topics(vec![topic]);
+            ask::<_, m::ShareAcknowledgeResponse>(api, key, &request, 1).await.responses[0].partitions[0].error_code
+        }
+        ApiKey::DescribeShareGroupOffsets => {
+            let asked = m::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup::default();
+            let request = m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked.with_group_id(group)]);
+            ask::<_, m::DescribeShareGroupOffsetsResponse>(api, key, &request, 0).await.groups[0].error_code
+        }
+        ApiKey::AlterShareGroupOffsets => {
+            let request = m::AlterShareGroupOffsetsRequest::default().with_group_id(group);
+            ask::<_, m::AlterShareGroupOffsetsResponse>(api, key, &request, 0).await.error_code
+        }
+        ApiKey::DeleteShareGroupOffsets => {
+            let request = m::DeleteShareGroupOffsetsRequest::default().with_group_id(group);
+            ask::<_, m::DeleteShareGroupOffsetsResponse>(api, key, &request, 0).await.error_code
+        }
         other => panic!("{other:?} must decide what it says where another node leads"),
     }
 }
@@ -452,6 +496,8 @@ async fn a_follower_returns_errors_that_redirect_clients() {
             let expected = match row.key {
                 ApiKey::Produce
                 | ApiKey::Fetch
+                | ApiKey::ShareFetch
+                | ApiKey::ShareAcknowledge
                 | ApiKey::ListOffsets
                 | ApiKey::OffsetForLeaderEpoch
                 | ApiKey::DeleteRecords

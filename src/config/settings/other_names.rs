@@ -1,5 +1,5 @@
-//! Settings without a field of their own: the defaults of topic settings, and the names of Kafka and Redpanda that
-//! are accepted without being followed.
+//! Settings without a field of their own: the defaults for topics and groups, and the names of Kafka and Redpanda
+//! that are accepted without being followed.
 
 use std::collections::BTreeMap;
 
@@ -9,14 +9,14 @@ use crate::config::cluster::StartProperties;
 use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
-use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, inherited, topic_setting, whole_number};
+use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, group, inherited, topic_setting, whole_number};
 use crate::types::trees::CollectTree;
 
 /// What was given under such names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Others {
-    /// Defaults of topic settings, by the names of the broker settings.
-    pub(super) topic_defaults: BTreeMap<&'static str, String>,
+    /// Defaults of topic and group settings, and the limits of groups, by the names of the broker settings.
+    pub(super) defaults: BTreeMap<&'static str, String>,
     /// The names that change nothing, with the reasons.
     unfollowed: BTreeMap<String, Accepted>,
     /// Redpanda's `empty_seed_starts_cluster` is false.
@@ -34,9 +34,9 @@ impl Others {
     }
 }
 
-/// Returns the broker settings that are kept in [`Others::topic_defaults`].
-pub(super) fn topic_default_names() -> impl Iterator<Item = &'static str> {
-    inherited().map(|(_, broker_name)| broker_name).chain(["log.roll.hours"])
+/// Returns the broker settings that are kept in [`Others::defaults`].
+pub(super) fn default_names() -> impl Iterator<Item = &'static str> {
+    inherited().map(|(_, broker_name)| broker_name).chain(["log.roll.hours"]).chain(group::broker_names())
 }
 
 /// Returns whether an inherited topic setting is about tiered storage.
@@ -47,12 +47,20 @@ fn is_of_tiering(name: &str) -> bool {
 impl Settings {
     /// Handles a normalized name that has no field.
     pub(super) fn set_other(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        if let Some(setting) = broker_setting(name).filter(|_| topic_default_names().any(|known| known == name)) {
+        if let Some(setting) = broker_setting(name).filter(|_| default_names().any(|known| known == name)) {
+            self.others.unfollowed.remove(name);
+            // Earlier releases started with any value for these.
+            if setting.read(value).is_err() && group::broker_names().any(|known| known == name) {
+                let reason = "the value is not in Kafka's range (docs/settings.md), so the default applies";
+                self.others.unfollowed.insert(name.to_owned(), Accepted::NoEffect(reason));
+                self.others.defaults.remove(name);
+                return Ok(());
+            }
             let value = setting.read(value).map_err(|message| {
                 let reason = message.split_once(&format!("{name}: ")).map_or(&*message, |(_, reason)| reason);
                 ConfigError::bad(name, value, &format!("valid: {reason}"))
             })?;
-            self.others.topic_defaults.insert(setting.name, setting.written(value.trim()));
+            self.others.defaults.insert(setting.name, setting.written(value.trim()));
             return Ok(());
         }
         if name == "empty_seed_starts_cluster" {
@@ -120,8 +128,13 @@ impl Settings {
         defaults
     }
 
+    /// Returns those of [`group::broker_names`] that this node was given.
+    pub(crate) fn given_for_groups(&self) -> impl Iterator<Item = (&'static str, String)> {
+        group::broker_names().filter_map(|name| Some((name, self.others.defaults.get(name)?.clone())))
+    }
+
     fn given_defaults(&self) -> BTreeMap<&'static str, String> {
-        let given = &self.others.topic_defaults;
+        let given = &self.others.defaults;
         let roll_ms = || Some((given.get("log.roll.hours")?.parse::<i64>().ok()? * 3_600_000).to_string());
         let one = |(name, broker_name): (&'static str, &str)| {
             let value = given.get(broker_name).cloned().or_else(|| roll_ms().filter(|_| name == "segment.ms"))?;
@@ -207,6 +220,26 @@ mod tests {
         ] {
             let error = set(name, value).expect_err(name);
             assert!(error.contains(expected) && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_broker_setting_for_groups_that_is_not_followed_gets_a_warning_and_never_stops_the_start() {
+        for (name, value, warns) in [
+            ("group.share.delivery.count.limit", "3", false),
+            ("group.share.delivery.count.limit", "100", true),
+            ("group.share.delivery.cuont.limit", "3", true),
+            ("group.share.session.timeout.ms", "1", false),
+            ("group.consumer.min.session.timeout.ms", "soon", true),
+            ("group.share.enable", "true", false),
+            ("share.auto.offset.reset", "earliest", true),
+            ("share.coordinator.state.topic.min.isr", "1", false),
+            ("errors.deadletterqueue.auto.create.topics.enable", "true", true),
+        ] {
+            let settings = set(name, value).expect(name);
+            assert_eq!(settings.check(), Ok(()));
+            assert_eq!(matches!(settings.others.unfollowed.get(name), Some(Accepted::NoEffect(_))), warns, "{name}");
+            assert_eq!(crate::config::cluster::read(name, value, 2).is_err(), warns, "{name} at run time");
         }
     }
 

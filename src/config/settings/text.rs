@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::other_names::topic_default_names;
+use super::other_names::default_names;
 use super::{Settings, rows};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES};
@@ -48,7 +48,7 @@ impl Settings {
     /// Returns one setting as text, or `None` if the name is unknown or the setting is secret or has no value.
     pub fn get(&self, key: &str) -> Option<String> {
         let mut copy = self.clone();
-        let Some(place) = copy.place(key) else { return self.others.topic_defaults.get(key).cloned() };
+        let Some(place) = copy.place(key) else { return self.others.defaults.get(key).cloned() };
         Some(match place {
             Flag(place) => place.to_string(),
             Int(place, _) => place.to_string(),
@@ -67,7 +67,7 @@ impl Settings {
 
     /// Returns the names of all settings, including those without a value.
     pub fn names() -> impl Iterator<Item = &'static str> {
-        rows().map(|(name, _)| *name).chain(topic_default_names())
+        rows().map(|(name, _)| *name).chain(default_names())
     }
 
     /// Returns whether a setting's value is never shown.

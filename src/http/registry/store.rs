@@ -190,7 +190,7 @@ impl Store {
                 self.advance(after);
                 Ok(Appended::Written)
             }
-            WireResponse::Unmet { .. } | WireResponse::KeyReused => Ok(Appended::Overtaken),
+            WireResponse::Unmet { .. } | WireResponse::NotOpen(_) | WireResponse::KeyReused => Ok(Appended::Overtaken),
             WireResponse::Refused { code, message, .. } => Err(refused(code, &message)),
             WireResponse::Unavailable(reason) => Err(unavailable(&reason)),
             WireResponse::NoLeader => Err(unavailable("no leader has answered for 10 s")),
@@ -293,6 +293,7 @@ fn request(end_offset: i64, records: &[Record]) -> WireRequest<'_> {
         key: Some((uuid::Uuid::new_v4().to_string(), REGISTRY_BODY_HASH)),
         records: AtMost(records.collect()),
         offsets: AtMost::default(),
+        acks: AtMost::default(),
         conditions: AtMost(vec![WireCondition { topic: TOPIC.into(), partition: 0, end_offset }]),
     }
 }

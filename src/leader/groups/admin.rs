@@ -35,6 +35,7 @@ impl GroupHandler<'_> {
             Request::ListGroups => {
                 let mut groups: Vec<ListedGroup> = self.groups.iter().map(listed).collect();
                 groups.extend(self.groups.consumers().map(listed_consumers));
+                groups.extend(self.queues.list(cx.machine));
                 groups.sort_by(|one, other| one.id.cmp(&other.id));
                 cx.reply(token, Response::Groups(groups));
             }

@@ -83,7 +83,7 @@ impl Groups {
     pub(in crate::leader) fn synced(&self, machine: &Machine, group: &str, member_id: &str) -> Option<Synced> {
         if let Some(group) = self.consumers.get(group) {
             let member = group.members.get(member_id)?;
-            let session_timeout_ms = u64::try_from(self.settings.group_consumer_session_timeout_ms).unwrap_or(0);
+            let session_timeout_ms = self.consumer_settings(machine, &group.id).session_timeout_ms;
             let (host, assigned) = (Arc::clone(&member.client.host), named(machine, member));
             return Some(Synced { host, session_timeout_ms, assigned, may_be_armed: false });
         }

@@ -37,6 +37,7 @@ use super::request::{Caller, JoinGroup, LeaveGroup, Response, SyncGroup, Token};
 use super::{Action, LeaderSettings};
 use crate::config::limits;
 use crate::state::Machine;
+use crate::types::settings::group::{ConsumerSettings, GroupDefaults};
 use crate::types::{Now, Refusal};
 use classic::group::{Group, State, protocols_bytes};
 use classic::rebalance;
@@ -51,6 +52,8 @@ use writes::Writes;
 #[derive(Debug)]
 pub struct Groups {
     settings: LeaderSettings,
+    /// Derived from `settings`.
+    defaults: GroupDefaults,
     /// Classic groups.
     table: BTreeMap<Arc<str>, Group>,
     /// Consumer groups.
@@ -148,12 +151,19 @@ pub type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 impl Groups {
     /// Creates a coordinator without groups.
     pub fn new(settings: LeaderSettings) -> Self {
-        Self { settings, table: BTreeMap::new(), consumers: BTreeMap::new(), shared: Shared::default() }
+        let defaults = settings.group_defaults();
+        Self { settings, defaults, table: BTreeMap::new(), consumers: BTreeMap::new(), shared: Shared::default() }
     }
 
     /// Replaces the settings. Running timers keep their deadlines.
     pub fn change_settings(&mut self, settings: LeaderSettings) {
+        self.defaults = settings.group_defaults();
         self.settings = settings;
+    }
+
+    /// Returns the settings in effect for the members of a group that use the consumer protocol.
+    fn consumer_settings(&self, machine: &Machine, id: &str) -> ConsumerSettings {
+        self.defaults.consumer(machine.share_groups().entry(id).map_or(&BTreeMap::new(), |group| &group.configs))
     }
 
     /// Forgets all groups at the end of a term, and returns the requests that were waiting.

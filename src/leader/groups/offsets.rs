@@ -27,6 +27,11 @@ impl Commits {
         self.in_flight.entry(group.clone()).or_default().insert(ticket);
     }
 
+    /// Returns whether an entry in flight commits offsets of a group.
+    pub fn is_in_flight(&self, group: &str) -> bool {
+        self.in_flight.contains_key(group)
+    }
+
     /// Records that an OffsetCommit timed out. It may still be applied.
     pub fn timed_out(&mut self, ticket: Ticket) {
         self.unknown.insert(ticket);
@@ -149,6 +154,8 @@ pub(in crate::leader) fn check_offset(
         Err(Refusal::UnknownTopicOrPartition)
     } else if machine.is_linked_group(group) && !is_restore() {
         Err(Refusal::Loading)
+    } else if machine.share_groups().get(group).is_some() {
+        Err(Refusal::GroupIdNotFound)
     } else if write.metadata.len() > metadata_bytes_max {
         Err(Refusal::OffsetMetadataTooLarge)
     } else if committed.bytes() > limits::COMMITTED_OFFSETS_BYTES_MAX && committed.get(group, write.of).is_none() {

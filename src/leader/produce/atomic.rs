@@ -17,6 +17,7 @@ use crate::leader::request::{AtomicWrite, Response, Token};
 use crate::leader::transactions::Transactions;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::atomic::{Atomic, AtomicResult, OffsetChange, RequestId, Writes};
+use crate::state::command::queue::{JobAck, QueueChange};
 use crate::state::command::{Command, FeatureLevel, Outcome};
 use crate::types::Refusal;
 use crate::types::trees::CollectTree;
@@ -31,8 +32,9 @@ struct Proposed {
     token: Option<Token>,
     key: Option<[u8; 16]>,
     groups: BTreeSet<Arc<str>>,
+    acks: Vec<JobAck>,
     /// Later requests with the same key.
-    waiting: Vec<(Token, AtomicWrite)>,
+    waiting: Vec<(Token, AtomicWrite, Vec<JobAck>)>,
 }
 
 /// The atomic writes in flight. Bounded by the proposals in flight.
@@ -45,13 +47,15 @@ pub(in crate::leader) struct Atomics {
 /// What must follow the result of an entry, in this order.
 pub(in crate::leader) struct AtomicEnded {
     pub fetches: Fetches,
+    /// The records of share groups that it has settled.
+    pub settled: Vec<JobAck>,
     /// The requests with the same key, to be decided now.
-    pub waiting: Vec<(Token, AtomicWrite)>,
+    pub waiting: Vec<(Token, AtomicWrite, Vec<JobAck>)>,
 }
 
 impl Proposed {
     fn take_tokens(&mut self) -> impl Iterator<Item = Token> + use<> {
-        self.token.take().into_iter().chain(std::mem::take(&mut self.waiting).into_iter().map(|(token, _)| token))
+        self.token.take().into_iter().chain(std::mem::take(&mut self.waiting).into_iter().map(|(token, ..)| token))
     }
 }
 
@@ -78,15 +82,15 @@ pub(in crate::leader) struct AtomicHandler<'a> {
 
 impl AtomicHandler<'_> {
     /// Handles an atomic write.
-    pub fn atomic(&mut self, cx: &mut EventContext<'_>, token: Token, request: AtomicWrite) {
-        if cx.machine.feature_level() < FeatureLevel::ATOMIC {
+    pub fn atomic(&mut self, cx: &mut EventContext<'_>, token: Token, request: AtomicWrite, acks: Vec<JobAck>) {
+        if cx.machine.feature_level() < if acks.is_empty() { FeatureLevel::ATOMIC } else { FeatureLevel::QUEUES } {
             return cx.reply(token, Response::Refused(Refusal::PolicyViolation));
         }
         let atomics = &mut self.produces.atomics;
         let first = request.id.and_then(|id| atomics.by_ticket.get_mut(atomics.by_key.get(&id.key)?));
         if let Some(first) = first {
             return match first.token {
-                Some(_) if first.waiting.len() < WAITING_PER_KEY_MAX => first.waiting.push((token, request)),
+                Some(_) if first.waiting.len() < WAITING_PER_KEY_MAX => first.waiting.push((token, request, acks)),
                 Some(_) => cx.reply(token, Response::Refused(Refusal::Overloaded)),
                 None => cx.reply(token, Response::Refused(Refusal::FateUnknown)),
             };
@@ -96,24 +100,29 @@ impl AtomicHandler<'_> {
             return cx.reply(token, Response::Atomic(earlier));
         }
         let Some(writes) = request.writes else { return cx.reply(token, Response::Atomic(AtomicResult::NoReceipt)) };
-        match self.check_atomic(cx, &writes) {
+        match self.check_atomic(cx, &writes, &acks) {
             Err(response) => cx.reply(token, response),
             Ok(()) if request.id.is_some() && cx.machine.receipts().is_full(present_ms) => {
                 cx.reply(token, Response::Refused(Refusal::Overloaded));
             }
-            Ok(()) => self.propose_atomic(cx, token, (request.id, writes), present_ms),
+            Ok(()) => self.propose_atomic(cx, token, (request.id, writes, acks), present_ms),
         }
     }
 
     /// Returns the response for a write that needs no entry to be refused.
-    fn check_atomic(&self, cx: &EventContext<'_>, writes: &Writes) -> Result<(), Response> {
+    fn check_atomic(&self, cx: &EventContext<'_>, writes: &Writes, acks: &[JobAck]) -> Result<(), Response> {
+        if let Some(refused) = cx.machine.refusal_of_acks(acks) {
+            return Err(Response::Atomic(refused));
+        }
         for batch in &writes.batches {
             check_size(cx.machine, batch.to, &batch.view(), self.settings.message_max_bytes)
                 .map_err(Response::Refused)?;
         }
         let of_batches = writes.batches.iter().map(|batch| batch.size_bytes() + limits::ENTRY_OVERHEAD_BYTES);
         let of_offsets = writes.offsets.iter().map(|it| it.group.len() + it.write.metadata.len());
-        if of_batches.chain(of_offsets).sum::<usize>() > limits::ENTRY_BYTES_MAX {
+        if of_batches.chain(of_offsets).chain(acks.iter().map(|ack| ack.group.len())).sum::<usize>()
+            > limits::ENTRY_BYTES_MAX
+        {
             return Err(Response::Refused(Refusal::MessageTooLarge));
         }
         for (at, change) in writes.offsets.iter().enumerate() {
@@ -144,7 +153,7 @@ impl AtomicHandler<'_> {
         &mut self,
         cx: &mut EventContext<'_>,
         token: Token,
-        (id, mut writes): (Option<RequestId>, Writes),
+        (id, mut writes, acks): (Option<RequestId>, Writes, Vec<JobAck>),
         present_ms: i64,
     ) {
         let keys = self.produces.dedupe.deduplicate_staged(cx, &mut writes.batches, self.stats);
@@ -153,7 +162,11 @@ impl AtomicHandler<'_> {
         let lasts_ms =
             cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.transactions.staging.receipt_ms);
         let receipt = id.map(|id| (id, present_ms.saturating_add(lasts_ms)));
-        let command = Command::Atomic(Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt });
+        let atomic = Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt };
+        let command = match acks.is_empty() {
+            true => Command::Atomic(atomic),
+            false => Command::Queue(QueueChange::Jobs(atomic.into(), acks.clone())),
+        };
         let ticket = self.proposals.propose(cx, command, Purpose::Atomic);
         self.produces.dedupe.keys_proposed(ticket, keys);
         for group in &groups {
@@ -162,7 +175,7 @@ impl AtomicHandler<'_> {
         }
         let (atomics, key) = (&mut self.produces.atomics, id.map(|id| id.key));
         atomics.by_key.extend(key.map(|key| (key, ticket)));
-        atomics.by_ticket.insert(ticket, Proposed { token: Some(token), key, groups, waiting: Vec::new() });
+        atomics.by_ticket.insert(ticket, Proposed { token: Some(token), key, groups, acks, waiting: Vec::new() });
     }
 
     /// Handles an entry that was applied, or discarded if there is no outcome.
@@ -172,8 +185,10 @@ impl AtomicHandler<'_> {
         ticket: Ticket,
         outcome: Option<Outcome>,
     ) -> Option<AtomicEnded> {
-        let Proposed { token, key, groups, waiting } = self.produces.atomics.by_ticket.remove(&ticket)?;
+        let Proposed { token, key, groups, acks, waiting } = self.produces.atomics.by_ticket.remove(&ticket)?;
         key.iter().for_each(|key| _ = self.produces.atomics.by_key.remove(key));
+        let settled =
+            if matches!(outcome, Some(Outcome::Atomic(AtomicResult::Written(_)))) { acks } else { Vec::new() };
         match (token, outcome) {
             (Some(token), Some(Outcome::Atomic(result))) => cx.reply_applied(token, Response::Atomic(result)),
             (Some(token), None) => cx.reply(token, Response::Refused(Refusal::NotLeader)),
@@ -181,7 +196,7 @@ impl AtomicHandler<'_> {
             (None, _) => {}
         }
         groups.iter().for_each(|group| self.commits.settled(group, ticket));
-        Some(AtomicEnded { fetches: Fetches::retry_if(!groups.is_empty()), waiting })
+        Some(AtomicEnded { fetches: Fetches::retry_if(!groups.is_empty()), settled, waiting })
     }
 
     /// Handles an entry that timed out. Its key stays blocked until the result is known or the term ends.

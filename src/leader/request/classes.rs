@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Request;
+use super::queues::{QueueRequest, ShareRequest};
+use super::{AtomicWrite, Request};
 use crate::state::command::Batch;
 
 impl Request {
@@ -41,6 +42,14 @@ impl Request {
             | Self::LinkUpdate(..)
             | Self::Security(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
+            Self::Queue(request) => match &**request {
+                QueueRequest::Group(_, ShareRequest::Heartbeat(beat)) => beat.epoch == 0,
+                QueueRequest::Group(_, ShareRequest::Acquire(_))
+                | QueueRequest::Describe(_)
+                | QueueRequest::Disconnected(_) => false,
+                QueueRequest::Jobs(atomic, _) => atomic.writes.is_some(),
+                QueueRequest::Group(..) | QueueRequest::Configure(_) | QueueRequest::Letters(_) => true,
+            },
         }
     }
 
@@ -59,6 +68,7 @@ impl Request {
             | Self::CreatePartitions(_) => true,
             Self::Atomic(atomic) => atomic.writes.is_some(),
             Self::Link(change) => change.takes_space(),
+            Self::Queue(_) => self.record_bytes() > 0,
             Self::LinkUpdate(..)
             | Self::JoinGroup(_)
             | Self::SyncGroup(_)
@@ -85,9 +95,16 @@ impl Request {
 
     /// Returns the size of the batches that the request carries.
     pub(crate) fn record_bytes(&self) -> usize {
+        let of_atomic =
+            |atomic: &AtomicWrite| atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum();
         match self {
             Self::Produce(produce) => produce.batches.iter().map(|(_, batch)| batch.size_bytes()).sum(),
-            Self::Atomic(atomic) => atomic.writes.iter().flat_map(|it| &it.batches).map(Batch::size_bytes).sum(),
+            Self::Atomic(atomic) => of_atomic(atomic),
+            Self::Queue(request) => match &**request {
+                QueueRequest::Jobs(atomic, _) => of_atomic(atomic),
+                QueueRequest::Letters(letters) => letters.batch.size_bytes(),
+                _ => 0,
+            },
             Self::Link(change) => change.batches().iter().map(Batch::size_bytes).sum(),
             _ => 0,
         }
@@ -125,6 +142,7 @@ impl Request {
             | Self::RaiseTieredOffsets(_)
             | Self::Security(_)
             | Self::Atomic(_)
+            | Self::Queue(_)
             | Self::Link(_)
             | Self::LinkUpdate(..)
             | Self::DescribeTransactions(_) => None,

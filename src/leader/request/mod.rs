@@ -7,6 +7,7 @@
 mod caller;
 mod classes;
 pub(super) mod consumer_group;
+pub(crate) mod queues;
 pub(super) mod transactions;
 
 use std::collections::BTreeMap;
@@ -99,6 +100,8 @@ pub enum Request {
     Link(crate::state::command::link::LinkChange),
     /// Changes the link with this id. Refused with `PolicyViolation` below feature level 3.
     LinkUpdate(crate::types::LogIndex, crate::state::command::link::LinkUpdate),
+    /// A request about share groups, or about the settings of groups.
+    Queue(Box<queues::QueueRequest>),
 }
 
 /// An atomic write.
@@ -327,6 +330,8 @@ pub enum Response {
     Atomic(AtomicResult),
     /// A change of the link, or why it was refused.
     Link(Result<(), String>),
+    /// A request about share groups.
+    Queue(queues::QueueResponse),
 }
 
 impl Response {
@@ -366,6 +371,7 @@ impl Response {
             | Response::DescribedTransactions(_)
             | Response::Atomic(_)
             | Response::Link(_)
+            | Response::Queue(_)
             | Response::Topics(_) => false,
         }
     }
@@ -426,8 +432,15 @@ pub struct ListedGroup {
     pub state: &'static str,
     /// `consumer`, `connect`, …; empty before the first member.
     pub protocol_type: Arc<str>,
-    /// True for a consumer group (KIP-848), false for a classic one.
+    /// True for a consumer group (KIP-848) and for a share group, false for a classic one.
     pub of_consumers: bool,
+}
+
+impl ListedGroup {
+    /// Returns Kafka's name for its kind: `classic`, `consumer` or `share`.
+    pub(crate) fn kind(&self) -> &str {
+        if self.of_consumers { &self.protocol_type } else { "classic" }
+    }
 }
 
 /// A group in a DescribeGroups response.

@@ -5,6 +5,7 @@
 mod duplicates;
 pub(super) mod player;
 mod properties;
+mod queues;
 mod workers;
 
 use super::Action;

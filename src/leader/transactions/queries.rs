@@ -55,6 +55,11 @@ impl Transactions {
         self.stages_of(group).any(|(_, stage)| holds(stage))
     }
 
+    /// Returns whether an open transaction has any offset of a group.
+    pub fn stages_offsets_of(&self, group: &str) -> bool {
+        self.stages_of(group).next().is_some()
+    }
+
     /// Returns whether a commit up to the ticket `last` may still change the requested offsets, and whether such a
     /// commit has timed out.
     pub fn commit_in_flight(&self, request: &OffsetFetch, last: Ticket) -> (bool, bool) {

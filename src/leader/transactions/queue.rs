@@ -97,6 +97,7 @@ impl TransactionHandler<'_> {
             Request::AbortDenied(_, producer) => self.abort_denied(cx, id, caller, token, producer),
             Request::Security(_)
             | Request::Atomic(_)
+            | Request::Queue(_)
             | Request::Archive(_)
             | Request::Link(_)
             | Request::LinkUpdate(..)

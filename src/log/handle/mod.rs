@@ -14,7 +14,9 @@ use super::cluster::users::{Change, change_at};
 use super::peers::{relay, seen_by_leader};
 use super::{Log, Member, Relayed};
 use crate::leader::LeaderSettings;
+use crate::leader::queues::Queues;
 use crate::leader::request::Caller;
+use crate::state::Machine;
 use crate::state::command::ConfigChange;
 use crate::state::link::{LinkChange, LinkUpdate};
 use crate::state::security::SecurityChange;
@@ -31,6 +33,11 @@ impl Log {
     /// newest state. Used for responses that must be current, such as ListOffsets.
     pub fn leased(&self) -> Option<Term> {
         self.node.sequencer.leased()
+    }
+
+    /// Reads what the leader knows of share groups, with the same care as [`Log::read`].
+    pub(crate) fn read_queues<T>(&self, look: impl FnOnce(&Queues, &Machine) -> T) -> T {
+        self.node.sequencer.read_queues(look)
     }
 
     /// On the leader, returns how many voters are in sync if that is fewer than `wanted` and fewer than all voters.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::Sequencer;
 use crate::leader::request::Request;
+use crate::leader::request::queues::{QueueRequest, ShareRequest};
 
 /// How full the disk of a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -75,6 +76,12 @@ fn uses_reserve(request: &Request) -> bool {
     match request {
         Request::OffsetCommit(_) | Request::JoinGroup(_) | Request::SyncGroup(_) => true,
         Request::ConsumerGroupHeartbeat(heartbeat) => heartbeat.member_epoch == 0,
+        Request::Queue(queue) => match &**queue {
+            QueueRequest::Group(_, ShareRequest::Heartbeat(heartbeat)) => heartbeat.epoch == 0,
+            QueueRequest::Group(_, ShareRequest::Session(_) | ShareRequest::Reset(_)) => true,
+            QueueRequest::Jobs(atomic, _) => atomic.writes.as_ref().is_some_and(|writes| writes.batches.is_empty()),
+            _ => false,
+        },
         _ => false,
     }
 }

@@ -35,7 +35,11 @@ pub(super) struct Group {
 fn is_commit(command: &Command) -> bool {
     matches!(
         command,
-        Command::TxnCommit(_) | Command::Atomic(_) | Command::StampedFused(..) | Command::StampedOffsetCommit(..)
+        Command::TxnCommit(_)
+            | Command::Atomic(_)
+            | Command::StampedFused(..)
+            | Command::StampedOffsetCommit(..)
+            | Command::Queue(_)
     )
 }
 

@@ -26,7 +26,7 @@ use crate::leader::request::{Response, Token};
 use crate::leader::{Action, Leader, Ticket};
 use crate::state::Machine;
 use crate::traces::RequestTrace;
-use crate::types::{ConnectionId, Now, PartitionFacts, Term};
+use crate::types::{ConnectionId, Now, PartitionFacts, Term, TopicPartition};
 use in_flight::{Completion, Completions, InFlight, ProposalResult};
 use state_machine::StateMachine;
 
@@ -236,8 +236,13 @@ impl Sequencer {
 
     /// Delivers the results of applied entries. Call it after releasing the state machine's lock.
     pub fn applied(self: &Arc<Self>) {
+        self.applied_to(&[]);
+    }
+
+    /// Does the same for entries that have changed these partitions.
+    fn applied_to(self: &Arc<Self>, touched: &[TopicPartition]) {
         let mut state = self.state.lock();
-        self.event(&mut state, |_, _, _| Vec::new());
+        self.event(&mut state, |leader, machine, now| leader.touched(machine, now, touched));
         self.admit_queued(&mut state);
     }
 
@@ -311,6 +316,8 @@ impl Sequencer {
         if self.awaits_feature_check(state, machine, leading) {
             return;
         }
+        // The timers of the groups that the leader loads depend on the cluster's settings.
+        self.follow_cluster_settings(state, machine, now);
         tracing::info!(term = leading.0, "this node leads and serves");
         state.term = Some(leading);
         (state.began, state.lost, state.handing_over) = (Sent::now(), false, false);

@@ -2,8 +2,10 @@
 
 use super::Sequencer;
 use super::in_flight::WriteLatency;
+use crate::leader::queues::Queues;
 use crate::leader::request::{Client, MemberRef};
 use crate::leader::{GroupCounts, LeaderStats, LoggedReason, OutboxStats, RetentionLimits};
+use crate::state::Machine;
 
 impl Sequencer {
     /// Returns the count and total latency of this node's finished proposals.
@@ -38,6 +40,16 @@ impl Sequencer {
     /// Returns the client behind a group member, if this node is the leader and the member exists.
     pub fn client_of(&self, member: &MemberRef) -> Option<Client> {
         self.state.lock().leader.client_of(member)
+    }
+
+    /// Reads what the leader knows of share groups. `look` must be short.
+    pub(in crate::log) fn read_queues<T>(&self, look: impl FnOnce(&Queues, &Machine) -> T) -> T {
+        look(&self.state.lock().leader.queues, &self.replica.read())
+    }
+
+    /// Returns this node's `message.max.bytes`.
+    pub(in crate::log) fn message_max_bytes(&self) -> u32 {
+        self.state.lock().leader.settings.message_max_bytes
     }
 
     /// Returns the counts of each group that the leader knows.

@@ -56,7 +56,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 items.push(item?);
             }
             self.replica.apply(items, |touched| {
-                self.sequencer.applied();
+                self.sequencer.applied_to(touched);
                 if !touched.is_empty() {
                     (self.wake)(touched);
                 }

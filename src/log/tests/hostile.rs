@@ -17,6 +17,7 @@ use crate::log::peers::message::{
 };
 use crate::log::raft::types::{self, Proposal, RaftEntry, Vote, log_id};
 use crate::segments::Offer;
+use crate::state::command::queue::{Letters, Mark, QueueChange, ShareChange};
 use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
 use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::record_batch::sample;
@@ -32,10 +33,14 @@ fn node() -> Node {
 fn entries() -> Vec<RaftEntry> {
     let to = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
     let offsets = vec![OffsetWrite { of: to, offset: Offset(4), leader_epoch: 1, metadata: "m".into() }];
+    let batch = Batch::new(to, &sample::batch((7, 1), 0, 3, false, b"records"));
+    let update = ShareChange::Update { opened: vec![(to, 0)], marks: vec![(to, vec![(0..3, Mark::Rejected(1))])] };
     let commands = [
-        Command::Produce(vec![Batch::new(to, &sample::batch((7, 1), 0, 3, false, b"records"))]),
+        Command::Produce(vec![batch.clone()]),
         Command::OffsetCommit(GroupOffsets { group: "g".into(), offsets }),
         Command::CreateTopics(vec![NewTopic { id: to.topic, name: "t".into(), partitions: 1, configs: vec![] }]),
+        Command::Queue(QueueChange::Group("g".into(), update)),
+        Command::Queue(QueueChange::Letters(Letters { group: "g".into(), of: to, offsets: vec![0, 1, 2], batch })),
     ];
     let of = |(index, command)| RaftEntry {
         log_id: log_id(LogIndex(index), Term(2)),
@@ -113,7 +118,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_log_entries_are_decoded_in_bounded_memory(which in 0..3usize, damage in damage()) {
+    fn damaged_log_entries_are_decoded_in_bounded_memory(which in 0..5usize, damage in damage()) {
         let good = types::encode(&entries()[which]).concat();
         let bytes = Bytes::from(damaged(&good, &damage));
         let (_, held) = held_by(|| entry::decode_stored(bytes.clone()).map(drop));

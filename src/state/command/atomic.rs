@@ -89,6 +89,11 @@ pub enum AtomicResult {
     OffsetRefused(usize, Refusal),
     /// The request asked only for a receipt, and there is none.
     NoReceipt,
+    /// The acknowledgements at these positions name no open record.
+    NotOpen(Vec<usize>),
+    /// The acknowledgement at this position has an old epoch (`StaleMemberEpoch`), its group is not atomic
+    /// (`InvalidRequest`), or its queue has too many settled ranges (`Overloaded`).
+    AckRefused(usize, Refusal),
 }
 
 impl Writes {

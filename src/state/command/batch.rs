@@ -121,6 +121,7 @@ impl Command {
             Command::AppendStep(append) => &append.step.step.batches,
             Command::Atomic(atomic) => &atomic.writes.batches,
             Command::Link(change) => change.batches(),
+            Command::Queue(change) => change.batches(),
             without_batches!() => &[],
         }
     }
@@ -137,6 +138,7 @@ impl Command {
             Command::AppendStep(append) => &mut append.step.step.batches,
             Command::Atomic(atomic) => &mut atomic.writes.batches,
             Command::Link(change) => change.batches_mut(),
+            Command::Queue(change) => change.batches_mut(),
             without_batches!() => &mut [],
         }
     }

@@ -32,6 +32,8 @@ impl FeatureLevel {
     pub(crate) const MOVES: Self = Self(3);
     /// The notes on how a topic was declared.
     pub(crate) const DECLARED: Self = Self(3);
+    /// Share groups, and the settings of one group.
+    pub(crate) const QUEUES: Self = Self(3);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::MOVES;
 }
@@ -93,6 +95,7 @@ impl Command {
             Command::Link(LinkChange::Of(LinkChange::RESTORE, _)) => FeatureLevel::MOVES,
             Command::Link(_) => FeatureLevel::LINK,
             Command::LinkUpdate(..) => FeatureLevel::MOVES,
+            Command::Queue(_) => FeatureLevel::QUEUES,
         }
     }
 }

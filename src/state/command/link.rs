@@ -86,6 +86,8 @@ pub enum LinkUpdate {
     Access(SecurityChange),
     /// Replaces the review.
     Review(Box<Review>),
+    /// Sets the start offsets of a linked share group, or deletes it.
+    Queue(std::sync::Arc<str>, super::queue::ShareChange),
 }
 
 /// A change of what a link copies. What is `None` stays as it is.

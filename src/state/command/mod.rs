@@ -10,6 +10,7 @@ pub mod atomic;
 mod batch;
 mod feature_level;
 pub mod link;
+pub(crate) mod queue;
 mod stage_effects;
 mod step;
 
@@ -117,6 +118,8 @@ pub enum Command {
     Link(link::LinkChange),
     /// Changes the link with this id. It has the outcome of [`Command::Link`].
     LinkUpdate(LogIndex, link::LinkUpdate),
+    /// Changes share groups, or the settings of groups.
+    Queue(queue::QueueChange),
 }
 
 /// An offset for one partition, as a client commits it.
@@ -477,6 +480,8 @@ pub enum Outcome {
     Appended(Vec<Result<ProduceOutcome, Refusal>>),
     /// Link: why it or a part of it was refused, and the topics that it created, grew or deleted.
     Link(Result<(), String>, Vec<TopicId>),
+    /// Queue: a refusal means that nothing was applied. An atomic write with `acks` has `Atomic`.
+    Queue(Result<(), Refusal>),
 }
 
 /// Compacts the segments of a partition that end at or before an offset.

@@ -54,7 +54,7 @@ impl Machine {
             None => {}
         }
         let with_members = self.groups.iter().filter(|(_, group)| !group.members.is_empty()).map(|(name, _)| &**name);
-        let mut groups = self.group_offsets.iter().map(|(name, _)| name).chain(with_members);
+        let mut groups = self.stored_groups().chain(with_members);
         match groups.find(|name| scope.has_group(name) && !self.is_linked_group(name)) {
             Some(name) => Err(format!("the group {name:?} matches the pattern and exists here already")),
             None => Ok(()),
@@ -83,6 +83,7 @@ impl Machine {
             }
             LinkAction::Delete { with_topics } => {
                 let mirrors: Vec<TopicId> = link.mirrors.keys().copied().filter(|_| *with_topics).collect();
+                self.delete_linked_share_groups(at, |_| *with_topics);
                 (self.link, self.moves.link) = Default::default();
                 self.apply_delete_topics(&mirrors, effects);
             }

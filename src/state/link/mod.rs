@@ -151,6 +151,11 @@ impl Machine {
         self.active_link().is_some_and(|link| link.scope.has_topic(name))
     }
 
+    /// Returns the groups with committed offsets, and the share groups.
+    pub(crate) fn stored_groups(&self) -> impl Iterator<Item = &str> {
+        self.group_offsets.iter().map(|(name, _)| name).chain(self.share_groups.iter().map(|(name, _)| &**name))
+    }
+
     /// Returns whether only the link may commit offsets for this group, so that its clients must wait.
     pub(crate) fn is_linked_group(&self, group: &str) -> bool {
         self.active_link().is_some_and(|link| link.scope.has_group(group))

@@ -7,6 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{COPIED_SETTINGS, Link, LinkAction, LinkChange, LinkOptions, LinkUpdate, Patterns, Review, Scope};
+use crate::state::command::queue::{QueueChange, ShareChange};
 use crate::state::command::{DeletedOffsets, Effects, FeatureLevel, Outcome};
 use crate::state::ordered::ordered;
 use crate::state::security::{Security, SecurityChange};
@@ -133,6 +134,14 @@ impl Machine {
                 }
             }
             LinkUpdate::Review(review) => details.review = Arc::new(Review::clone(review)),
+            LinkUpdate::Queue(group, change) => {
+                let change = QueueChange::Group(group.clone(), change.clone());
+                if link.scope.has_group(group)
+                    && matches!(self.apply_queue(at, &change, effects), Outcome::Queue(Err(_)))
+                {
+                    return Outcome::Link(Err("this cluster has no room for more queues".to_owned()), Vec::new());
+                }
+            }
         }
         Outcome::Link(Ok(()), effects.deleted.clone())
     }
@@ -143,6 +152,7 @@ impl Machine {
         self.apply_delete_topics(&self.mirrors_outside(&old, &scope), effects);
         // Such offsets would grow stale, and a client could use them.
         self.group_offsets.forget(|group, _, _| old.scope.has_group(group) && !scope.has_group(group));
+        self.delete_linked_share_groups(at, |group| !scope.has_group(group));
         let (link, details) = (self.link.as_mut().expect("the update was checked"), &mut self.moves.link);
         (link.scope, link.changed_at) = (scope, at.index);
         if let Some(pattern) = &options.ignored_groups {
@@ -194,6 +204,15 @@ impl Machine {
         let gone = self.moves.link.gone_groups.iter().filter(|group| !is_forced && link.scope.has_group(group));
         let gone: Vec<_> = gone.map(|group| DeletedOffsets { group: group.clone(), partitions: None }).collect();
         self.group_offsets.apply_delete(&gone);
+        self.delete_linked_share_groups(at, |group| gone.iter().any(|it| it.group == group));
+    }
+
+    pub(super) fn delete_linked_share_groups(&mut self, at: At, is_deleted: impl Fn(&str) -> bool) {
+        for (id, _) in self.share_groups.clone().iter() {
+            if self.is_linked_group(id) && is_deleted(id) {
+                self.apply_queue(at, &QueueChange::Group(id.clone(), ShareChange::Delete), &mut Effects::default());
+            }
+        }
     }
 }
 

@@ -10,7 +10,8 @@
 //! | from format 10 on: the receipts of atomic writes in postcard
 //! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
 //! | from format 12 on: the link in postcard
-//! | format 13 only: the details of the link, the promoted topics, the arrivals and the public topic ids in postcard
+//! | format 13 only: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
+//!   groups in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
@@ -129,6 +130,7 @@ impl Machine {
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
             _ if self.topics.public_ids != Default::default() => FORMAT_WITH_MOVES,
+            _ if self.share_groups != Default::default() => FORMAT_WITH_MOVES,
             _ if self.link.is_some() => FORMAT_WITH_LINK,
             _ if !self.open().is_unused() => FORMAT_WITH_SEND_ORDER,
             _ if self.receipts.usage() != (0, 0, 0) => FORMAT_WITH_RECEIPTS,
@@ -174,7 +176,7 @@ impl Machine {
             out = postcard::to_extend(&self.link, out).expect("the state can be encoded into memory");
         }
         if format >= FORMAT_WITH_MOVES {
-            let parts = (&self.moves, &self.arrivals, &self.topics.public_ids);
+            let parts = (&self.moves, &self.arrivals, &self.topics.public_ids, &self.share_groups);
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
@@ -301,6 +303,8 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     if format >= FORMAT_WITH_MOVES {
         ((machine.moves, machine.arrivals, machine.topics.public_ids), rest) = postcard::take_from_bytes(rest)?;
+        (machine.share_groups, rest) = postcard::take_from_bytes(rest)?;
+        machine.share_groups.index();
     }
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))

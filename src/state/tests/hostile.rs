@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 use proptest::sample::select;
 
+use super::queues::FORMAT_13;
 use super::script::Script;
 use super::stage_storage::state_with_stages;
 use super::{FORMAT_2, unhex};
@@ -42,7 +43,7 @@ static STATES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         lines.iter().for_each(|line| drop(script.run(line)));
         script.machine().to_bytes()
     };
-    vec![state_after(&LINES), unhex(FORMAT_2), state_after(&STAGED), state_with_stages()]
+    vec![state_after(&LINES), unhex(FORMAT_2), state_after(&STAGED), state_with_stages(), unhex(FORMAT_13)]
 });
 
 proptest! {
@@ -50,7 +51,7 @@ proptest! {
 
     #[test]
     fn a_damaged_state_with_a_valid_checksum_is_decoded_in_bounded_memory(
-        which in select(vec![0_usize, 1, 2, 3]),
+        which in select(vec![0_usize, 1, 2, 3, 4]),
         damage in damage(),
     ) {
         let good = &STATES[which];

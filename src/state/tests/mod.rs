@@ -2,6 +2,7 @@
 
 mod hostile;
 mod properties;
+mod queues;
 mod script;
 mod stage_storage;
 

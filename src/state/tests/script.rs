@@ -389,6 +389,7 @@ impl Script {
             Outcome::Fused(result) => lines(&[*result], |()| "applied".into()),
             Outcome::Atomic(result) => format!("{result:?}"),
             Outcome::Link(result, _) => format!("{result:?}"),
+            Outcome::Queue(result) => format!("{result:?}"),
         }
     }
 

@@ -44,15 +44,15 @@ pub(crate) fn take_batch(bytes: &mut Bytes) -> Result<Option<RecordBatch>, Strin
     Ok(Some(batch))
 }
 
+/// Does the same for batches that the segments have verified.
+pub(crate) fn take_stored(bytes: &mut Bytes) -> Option<RecordBatch> {
+    first_size(bytes).filter(|size| *size >= HEADER_BYTES).map(|size| RecordBatch::stored(bytes.split_to(size)))
+}
+
 /// Returns whether any batch of a fetch is compressed. It reads only their headers.
 pub(crate) fn any_compressed(batches: &Bytes) -> bool {
     let mut rest = batches.clone();
-    while let Some(size) = first_size(&rest).filter(|size| *size >= HEADER_BYTES) {
-        if RecordBatch::stored(rest.split_to(size)).codec() != 0 {
-            return true;
-        }
-    }
-    false
+    std::iter::from_fn(|| take_stored(&mut rest)).any(|batch| batch.codec() != 0)
 }
 
 /// Returns the size of the first batch, if it is whole.

@@ -2,10 +2,11 @@
 //!
 //! [`TOPIC_SETTINGS`] and [`BROKER_SETTINGS`] define what CreateTopics accepts and DescribeConfigs shows. Values are
 //! stored as text, and [`TopicSettings::from_configs`] parses those that the broker uses. `names` has the other
-//! names that Kafka and Redpanda know.
+//! names that Kafka and Redpanda know, and `group` the settings of one group.
 
 mod broker_table;
 pub(crate) mod declared;
+pub(crate) mod group;
 pub(crate) mod names;
 mod reading;
 mod topic_table;

@@ -2,6 +2,7 @@
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio, Replicas};
+use super::group::DEAD_LETTERS_ENABLED;
 use super::{BATCH_BYTES_MAX, DEFAULT_TXN_ORDER, Setting, SettingType, TXN_ORDER, TXN_ORDERS, Valid};
 
 const fn setting(
@@ -65,6 +66,7 @@ pub const TOPIC_SETTINGS: &[Setting] = &[
         Some("log.cleaner.delete.retention.ms"),
         "How long compaction keeps tombstones.",
     ),
+    setting(DEAD_LETTERS_ENABLED, Boolean, Some("false"), Any, None, "Whether the topic may receive dead letters."),
     setting(
         "file.delete.delay.ms",
         Long,

@@ -9,6 +9,8 @@ use crate::log::entry::Stored;
 use crate::log::raft::recent::AppliedEntry;
 use crate::state::Machine;
 use crate::state::archive::ArchiveChange;
+use crate::state::command::atomic::Atomic;
+use crate::state::command::queue::{JobAck, QueueChange, ShareChange};
 use crate::state::command::{Batch, Command, ConfigResource, Fused, OffsetWrite, StampedStep, TxnCommit};
 use crate::state::link::{LinkAction, LinkChange};
 use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
@@ -144,14 +146,8 @@ impl Summary {
             }
             Command::DeleteOffsets(all) => self.named("delete_offsets", all.iter().map(|deleted| &deleted.group)),
             Command::Group(change) => self.named("group_members", [&change.group]),
-            Command::Atomic(atomic) => {
-                atomic
-                    .writes
-                    .offsets
-                    .iter()
-                    .for_each(|it| self.add_offsets(&it.group, std::slice::from_ref(&it.write)));
-                "atomic_write"
-            }
+            Command::Atomic(atomic) => self.add_atomic(atomic, &[]),
+            Command::Queue(change) => self.add_queue(change),
             Command::Expire(_) | Command::ExpireReceipts(_) => "expire",
             Command::DropStages(_) => "drop_stages",
             Command::HandOver(_) => "handover",
@@ -194,6 +190,32 @@ impl Summary {
             LinkAction::Promote { .. } => "link_promote",
             LinkAction::CaughtUp(_) | LinkAction::Report(_) | LinkAction::AwaitRound => return None,
         })
+    }
+
+    fn add_queue(&mut self, change: &QueueChange) -> &'static str {
+        let (kind, group) = match change {
+            QueueChange::Configure(all) => {
+                return self.named("group_configs", all.iter().flat_map(|it| [&*it.group, it.name.as_str()]));
+            }
+            QueueChange::Jobs(atomic, acks) => return self.add_atomic(atomic, acks),
+            QueueChange::Letters(it) => (self.about("dead_letters", std::iter::once(it.of.topic)), &it.group),
+            QueueChange::Group(id, ShareChange::Create) => ("share_create", id),
+            QueueChange::Group(id, ShareChange::Delete) => ("share_delete", id),
+            QueueChange::Group(id, ShareChange::Reset(starts)) => {
+                (self.about("share_reset", starts.iter().map(|(of, _)| of.topic)), id)
+            }
+            QueueChange::Group(id, ShareChange::Update { opened, marks }) => {
+                let topics = opened.iter().map(|(of, _)| of.topic).chain(marks.iter().map(|(of, _)| of.topic));
+                (self.about(if marks.is_empty() { "share_start" } else { "share_acknowledge" }, topics), id)
+            }
+        };
+        self.named(kind, [group])
+    }
+
+    fn add_atomic(&mut self, atomic: &Atomic, acks: &[JobAck]) -> &'static str {
+        atomic.writes.offsets.iter().for_each(|it| self.add_offsets(&it.group, std::slice::from_ref(&it.write)));
+        self.topics.extend(acks.iter().map(|ack| ack.of.topic));
+        self.named("atomic_write", acks.iter().map(|ack| &ack.group))
     }
 
     fn named(&mut self, kind: &'static str, names: impl IntoIterator<Item: ToString>) -> &'static str {

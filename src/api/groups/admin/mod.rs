@@ -29,7 +29,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::offsets::locate;
 use crate::api::connection::link;
+use crate::api::resources::groups::{GROUP_OPERATIONS, each_once};
 use crate::api::{Call, Malformed, Reply, encode, errors};
+use crate::leader::request::queues::{QueueRequest, ShareRequest};
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response};
 use crate::state::group_offsets::GroupOffsetsTable;
 use crate::types::trees::CollectTree;
@@ -43,15 +45,12 @@ const LIST_TYPES: i16 = 5;
 const DESCRIBE_INSTANCE_ID: i16 = 4;
 /// First DescribeGroups version in which an unknown group is an error.
 const DESCRIBE_NOT_FOUND: i16 = 6;
-/// Kafka's names for the group types.
+/// The type of a group that has offsets and nothing else.
 const CLASSIC: &str = "classic";
-const CONSUMER: &str = "consumer";
 /// State of a group that has offsets and nothing else.
 const EMPTY: &str = "Empty";
 /// State of a group that does not exist.
 const DEAD: &str = "Dead";
-/// All operations on a group, as bits: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
-pub(super) const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 fn arc(id: &GroupId) -> Arc<str> {
     Arc::from(&***id)
@@ -59,12 +58,6 @@ fn arc(id: &GroupId) -> Arc<str> {
 
 fn wire(string: &str) -> StrBytes {
     StrBytes::from_string(string.to_owned())
-}
-
-/// Removes repeated groups and keeps the order.
-pub(super) fn each_once(groups: Vec<GroupId>) -> Vec<GroupId> {
-    let mut seen = BTreeSet::new();
-    groups.into_iter().filter(|group| seen.insert(group.clone())).collect()
 }
 
 /// Answers ListGroups.
@@ -122,9 +115,8 @@ fn listed(groups: Vec<ListedGroup>, offsets: &GroupOffsetsTable, filter: &Filter
             .with_group_state(if version >= LIST_STATES { wire(state) } else { StrBytes::new() })
             .with_group_type(if version >= LIST_TYPES { wire(group_type) } else { StrBytes::new() })
     };
-    let group_type = |group: &ListedGroup| if group.of_consumers { CONSUMER } else { CLASSIC };
-    let led = groups.iter().filter(|group| filter.admits(group_type(group), group.state));
-    let led = led.map(|group| out(&group.id, group_type(group), group.state, &group.protocol_type));
+    let led = groups.iter().filter(|group| filter.admits(group.kind(), group.state));
+    let led = led.map(|group| out(&group.id, group.kind(), group.state, &group.protocol_type));
     let stored = offsets.iter().filter(|(id, _)| filter.admits(CLASSIC, EMPTY) && !known.contains(*id));
     led.chain(stored.map(|(id, _)| out(id, CLASSIC, EMPTY, ""))).collect()
 }
@@ -198,9 +190,20 @@ fn permitted(out: DescribedOut, operations: Option<i32>) -> DescribedOut {
 pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DeleteGroupsRequest = call.decode("DeleteGroups")?;
     let (version, caller) = (call.version, Arc::clone(call.caller));
-    let groups = each_once(request.groups_names);
-    Ok(call.answer(Request::DeleteGroups(groups.iter().map(arc).collect()), move |response| {
-        let results = per_part(response, groups.len())?;
+    let (groups, known) =
+        (each_once(request.groups_names), call.api.log.read(|machine| machine.share_groups().clone()));
+    let delete_share = |id: &GroupId| call.submit(QueueRequest::Group(arc(id), ShareRequest::Delete).into());
+    let of_shares: Vec<_> = groups.iter().map(|id| known.get(id).map(|_| delete_share(id))).collect();
+    let others: Vec<_> = groups.iter().filter(|id| known.get(id).is_none()).map(arc).collect();
+    let (count, of_others) = (others.len(), call.submit(Request::DeleteGroups(others)));
+    Ok(Reply::later(async move {
+        let (mut of_others, mut results) = (per_part(of_others.await.ok()?, count)?.into_iter(), Vec::new());
+        for of_share in of_shares {
+            results.push(match of_share {
+                Some(response) => per_part(response.await.ok()?, 1)?.pop()?,
+                None => of_others.next()?,
+            });
+        }
         let code = |refusal| errors::code(refusal, ApiKey::DeleteGroups, version, &caller);
         let result = |(id, result): (GroupId, Result<(), Refusal>)| {
             DeletableGroupResult::default().with_group_id(id).with_error_code(result.map_or_else(code, |()| 0))
@@ -214,6 +217,7 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
 fn per_part(response: Response, parts: usize) -> Option<Vec<Result<(), Refusal>>> {
     match response {
         Response::Parts(results) => Some(results),
+        Response::Done => Some(vec![Ok(()); parts]),
         Response::Refused(refusal) => Some(vec![Err(refusal); parts]),
         _ => None,
     }

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-use super::admin::{GROUP_OPERATIONS, each_once};
+use crate::api::resources::groups::{GROUP_OPERATIONS, each_once};
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{

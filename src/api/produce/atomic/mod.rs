@@ -18,10 +18,11 @@ use kafka_protocol::messages::{ApiKey, ProduceRequest, ProduceResponse};
 use super::validate::Rejected;
 use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::ENTRY_BYTES_MAX;
+use crate::leader::request::queues::QueueRequest;
 use crate::leader::request::{AtomicWrite, Caller, Request, Response};
 use crate::state::command::atomic::{AtomicResult, RequestId, Written};
 use crate::types::acl::names;
-use crate::types::atomic::{TAG, WireRequest, WireResponse};
+use crate::types::atomic::{NOT_UPGRADED, TAG, WireRequest, WireResponse};
 use crate::types::{Offset, Refusal};
 use layout::Layout;
 
@@ -32,10 +33,14 @@ const WRITE_WITHIN: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// If it cannot be decoded, or the Produce around it has content of its own.
-pub(super) fn handle(call: &Call<'_>, around: &ProduceRequest, payload: Bytes) -> Result<Reply, Malformed> {
+pub(super) fn handle(
+    call: &Call<'_>,
+    around: &ProduceRequest,
+    (tag, payload): (i32, Bytes),
+) -> Result<Reply, Malformed> {
     let version = call.version;
     let is_alone = around.acks == -1 && around.topic_data.is_empty() && around.transactional_id.is_none();
-    let request = postcard::from_bytes::<WireRequest<'_>>(&payload).ok().filter(|_| is_alone);
+    let request = WireRequest::decode(tag, &payload).filter(|_| is_alone);
     let request = request.ok_or_else(|| Malformed { api: "Produce", version, reason: "no atomic write".into() })?;
     if let Err(message) = request.check() {
         return Ok(Reply::Now(respond(&rejected(Rejected::new(E::InvalidRequest, message)), version)));
@@ -54,16 +59,18 @@ pub(super) fn handle(call: &Call<'_>, around: &ProduceRequest, payload: Bytes) -
         Some(Err(refusal)) => (None, Some(refusal)),
         None => (None, None),
     };
-    let (writes, produced) = prepared.unzip();
+    let (writes, acks, produced) = prepared.map(|it| (Some(it.writes), it.acks, it.produced)).unwrap_or_default();
+    let write = AtomicWrite { id, writes };
+    let write = if acks.is_empty() { Request::Atomic(write) } else { QueueRequest::Jobs(write, acks).into() };
     let has_link = call.api.log.read(|machine| machine.link().is_some());
-    let receiver = call.submit_within(Request::Atomic(AtomicWrite { id, writes }), Some(WRITE_WITHIN));
+    let receiver = call.submit_within(write, Some(WRITE_WITHIN));
     let (caller, payload) = (Arc::clone(call.caller), payload.clone());
     Ok(Call::answer_of(receiver, move |response| {
         let placed = |written, is_replayed| place(&payload, seed, &written, is_replayed);
         let refused = |why, at, is_applied| explain(why, at, is_applied, (version, &caller));
         let answer = match response {
             Response::Atomic(AtomicResult::Written(written)) => {
-                for (metrics, bytes, records) in produced.into_iter().flatten() {
+                for (metrics, bytes, records) in produced {
                     metrics.produced_bytes.increment(bytes);
                     metrics.produced_records.increment(records);
                 }
@@ -77,6 +84,8 @@ pub(super) fn handle(call: &Call<'_>, around: &ProduceRequest, payload: Bytes) -
             }
             Response::Atomic(AtomicResult::Refused(why)) => refused(why, None, true),
             Response::Atomic(AtomicResult::OffsetRefused(at, why)) => refused(why, Some(at), false),
+            Response::Atomic(AtomicResult::NotOpen(acks)) => WireResponse::NotOpen(acks),
+            Response::Atomic(AtomicResult::AckRefused(at, why)) => rejected(writes::refuse_ack(at, why)),
             // Without a refusal, the receipt has expired just now. The next try brings its writes.
             Response::Atomic(AtomicResult::NoReceipt) => refusal.map_or(WireResponse::NoLeader, rejected),
             Response::Refused(Refusal::PolicyViolation) if has_link => rejected(Rejected::new(
@@ -145,10 +154,11 @@ fn explain(why: Refusal, offset: Option<usize>, is_applied: bool, (version, call
             return unavailable("the leader is overloaded, or has no room for more receipts or offsets");
         }
         Refusal::StorageError => return unavailable(super::DISK_FULL),
-        Refusal::PolicyViolation => return unavailable("atomic writes need feature level 2: upgrade every node"),
+        Refusal::PolicyViolation => return unavailable(NOT_UPGRADED),
         Refusal::OriginalLost => return unavailable("a record repeats one that was not written; a retry stores it"),
         Refusal::MessageTooLarge => format!("the write has more than {ENTRY_BYTES_MAX} bytes, or a batch is too large"),
         Refusal::UnknownTopicOrPartition => "a topic was deleted, or is being restored".to_owned(),
+        Refusal::GroupIdNotFound => "the group is a share group, which takes `acks`".to_owned(),
         Refusal::NonEmptyGroup => "the group has members, so the offset needs `expected`".to_owned(),
         Refusal::UnstableOffsetCommit => "an open transaction may still commit this offset".to_owned(),
         Refusal::OffsetMetadataTooLarge => "metadata is longer than offset.metadata.max.bytes".to_owned(),

@@ -16,18 +16,24 @@ use crate::api::rules::access::Access;
 use crate::api::{Call, TopicRef};
 use crate::state::Machine;
 use crate::state::command::atomic::{OffsetChange, Writes};
-use crate::state::command::{Batch, OffsetWrite};
+use crate::state::command::queue::JobAck;
+use crate::state::command::{Batch, FeatureLevel, OffsetWrite};
 use crate::state::topics::Topic;
 use crate::types::acl::{Operation, ResourceType};
-use crate::types::atomic::{PARTS_MAX, REGISTRY_BODY_HASH, WireRecord, WireRequest};
+use crate::types::atomic::{NOT_UPGRADED, PARTS_MAX, REGISTRY_BODY_HASH, WireAck, WireRecord, WireRequest};
 use crate::types::records::writer::{Builder, Content, Origin};
-use crate::types::{Offset, PartitionId, TopicPartition};
+use crate::types::{Offset, PartitionId, Refusal, TopicPartition};
 
 /// Kafka's limit for a topic's name. Messages quote no more of one.
 const NAME_BYTES_MAX: usize = 249;
 
-/// The topic, the bytes and the records of each batch, to be counted once they are written.
-pub(super) type Produced = Vec<(Arc<TopicMetrics>, u64, u64)>;
+/// What the leader is to write.
+pub(super) struct Prepared {
+    pub writes: Writes,
+    pub acks: Vec<JobAck>,
+    /// The topic, the bytes and the records of each batch, to be counted once they are written.
+    pub produced: Vec<(Arc<TopicMetrics>, u64, u64)>,
+}
 
 /// A place in the request, such as `records[3]`.
 #[derive(Clone, Copy)]
@@ -63,14 +69,33 @@ impl<'a> Resolver<'a> {
         self.machine.topics().partition(of).map(|_| of).ok_or_else(|| no_partition(place, name, partition))
     }
 
+    fn check_group(&self, place: Place, group: &str) -> Result<(), Rejected> {
+        match self.access.is_none_or(|access| access.allows(Operation::Read, (ResourceType::Group, group))) {
+            true => Ok(()),
+            false => Err(place.refuse(E::GroupAuthorizationFailed, "no right to Read the group")),
+        }
+    }
+
+    /// Compares the epoch's text, because only this layer knows the cluster id. Apply compares the epoch again.
+    fn ack(&self, (at, given): (usize, &WireAck), cluster_id: &str) -> Result<JobAck, Rejected> {
+        let place = Place("acks", at);
+        self.check_group(place, &given.group)?;
+        if self.machine.feature_level() < FeatureLevel::QUEUES {
+            return Err(place.refuse(E::NotEnoughReplicas, NOT_UPGRADED));
+        }
+        let epoch = self.machine.share_groups().entry(&given.group).map(|group| group.epoch);
+        let epoch = epoch.filter(|epoch| epoch.text(cluster_id) == given.epoch);
+        let epoch = epoch.ok_or_else(|| refuse_ack(at, Refusal::StaleMemberEpoch))?;
+        let of = self.partition(place, (&given.topic, given.partition), Operation::Read)?;
+        Ok(JobAck { group: given.group.as_str().into(), epoch, of, offset: given.offset })
+    }
+
     /// Returns the offsets and the conditions.
     fn without_records(&self, request: &WireRequest<'_>) -> Result<Writes, Rejected> {
         let mut writes = Writes::default();
         for (at, given) in request.offsets.0.iter().enumerate() {
             let place = Place("offsets", at);
-            if self.access.is_some_and(|access| !access.allows(Operation::Read, (ResourceType::Group, &given.group))) {
-                return Err(place.refuse(E::GroupAuthorizationFailed, "no right to Read the group"));
-            }
+            self.check_group(place, &given.group)?;
             let of = self.partition(place, (&given.topic, given.partition), Operation::Read)?;
             let (offset, metadata) = (Offset(given.offset), given.metadata.clone());
             let write = OffsetWrite { of, offset, leader_epoch: -1, metadata };
@@ -88,6 +113,20 @@ impl<'a> Resolver<'a> {
     }
 }
 
+/// Words the refusal of one acknowledgement.
+pub(super) fn refuse_ack(at: usize, why: Refusal) -> Rejected {
+    let (error, message) = match why {
+        Refusal::StaleMemberEpoch => {
+            (E::StaleMemberEpoch, "the group has another epoch; close the consumer, and start again")
+        }
+        Refusal::Overloaded => {
+            (E::NotEnoughReplicas, "the queue has too many settled ranges; settle the records between them")
+        }
+        _ => (E::InvalidRequest, "the group does not have katomic.share.acks=atomic"),
+    };
+    Place("acks", at).refuse(error, message)
+}
+
 fn no_partition(place: Place, topic: &str, partition: PartitionId) -> Rejected {
     place.refuse(E::UnknownTopicOrPartition, format_args!("the topic {topic:?} has no partition {partition}"))
 }
@@ -96,18 +135,17 @@ fn no_partition(place: Place, topic: &str, partition: PartitionId) -> Rejected {
 ///
 /// # Errors
 /// The first part that is refused.
-pub(super) fn prepare(
-    call: &Call<'_>,
-    request: &WireRequest<'_>,
-    seed: [u8; 16],
-) -> Result<(Writes, Produced), Rejected> {
+pub(super) fn prepare(call: &Call<'_>, request: &WireRequest<'_>, seed: [u8; 16]) -> Result<Prepared, Rejected> {
     let (records, access) = (&request.records.0[..], call.access(ApiKey::Produce));
     let too_many = || Rejected::new(E::MessageTooLarge, format!("records: at most {PARTS_MAX} partitions are allowed"));
     let names = Some(topics(records)).filter(|names| names.len() <= PARTS_MAX).ok_or_else(too_many)?;
     // A cluster without security settings relays no principal.
     let is_registry = access.is_none() && request.key.as_ref().is_some_and(|(_, body)| *body == REGISTRY_BODY_HASH);
-    let (mut writes, known) = call.api.log.read(|machine| {
+    let cluster_id = if request.acks.0.is_empty() { String::new() } else { call.api.log.cluster_id() };
+    let (mut writes, acks, known) = call.api.log.read(|machine| {
         let (resolver, mut counts, mut known) = (Resolver { machine, access: access.as_ref() }, Vec::new(), Vec::new());
+        let acks = request.acks.0.iter().enumerate().map(|given| resolver.ack(given, &cluster_id));
+        let acks = acks.collect::<Result<_, Rejected>>()?;
         for (at, name) in names {
             let topic = resolver.topic(Place("records", at), name, Operation::Write)?;
             counts.push(topic.partitions.len() as PartitionId);
@@ -115,7 +153,7 @@ pub(super) fn prepare(
                 if is_registry { Admitted::All } else { Admitted::of(call, access.as_ref(), machine, topic) };
             known.push(TopicInfo::of(call.api, machine, topic, admitted));
         }
-        Ok((Writes { partition_counts: counts, ..resolver.without_records(request)? }, known))
+        Ok((Writes { partition_counts: counts, ..resolver.without_records(request)? }, acks, known))
     })?;
     let layout = Layout::of(records, &writes.partition_counts, seed);
     let groups = layout.map(|it| it.batches).filter(|groups| groups.len() <= PARTS_MAX).ok_or_else(too_many)?;
@@ -129,7 +167,7 @@ pub(super) fn prepare(
         (known[group.topic].metrics.clone(), batch.records_len.into(), group.records.len() as u64)
     };
     let produced = groups.iter().zip(&writes.batches).map(counted).collect();
-    Ok((writes, produced))
+    Ok(Prepared { writes, acks, produced })
 }
 
 fn build(

@@ -1,5 +1,5 @@
 //! Computes the retention window: how much longer retention keeps the oldest record that a group has not committed. It
-//! is only reported, and affects no decision (`docs/retention.md`).
+//! is only reported, and affects no decision (`docs/retention.md`). A queue's start counts as a committed offset.
 //!
 //! Retention deletes whole segments, oldest first, so the record is deleted with its segment. By age, that happens when
 //! the maximum timestamps of this segment *and all earlier ones* are older than `retention.ms`. If `retention.bytes`
@@ -19,13 +19,14 @@ use crate::leader::RetentionLimits;
 use crate::state::Machine;
 use crate::state::group_offsets::GroupOffsetsState;
 use crate::state::partitions::Partition;
+use crate::state::queues::ShareGroup;
 use crate::state::topics::Topic;
 use crate::types::{Offset, PartitionFacts, PartitionId, SegmentFacts, TopicPartition};
 
 /// The retention window of one committed offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Window {
-    /// Offsets between the committed one and the log's end.
+    /// Offsets between the committed one and the log's end. Of a queue, only the open ones.
     pub lag_records: i64,
     /// The part of the lag that is below the log start offset, and so was deleted before the group committed it.
     pub lost_records: i64,
@@ -148,9 +149,35 @@ pub struct Only {
     pub topic: Option<String>,
 }
 
+/// Where a group of either kind is in its partitions.
+#[derive(Clone, Copy)]
+enum Positions<'a> {
+    Committed(&'a GroupOffsetsState),
+    Queues(&'a ShareGroup),
+}
+
+impl<'a> Positions<'a> {
+    /// Returns them ordered by partition.
+    fn offsets(self) -> Box<dyn Iterator<Item = (TopicPartition, Offset)> + 'a> {
+        match self {
+            Self::Committed(group) => Box::new(group.offsets.iter().map(|(of, committed)| (*of, committed.offset))),
+            Self::Queues(group) => Box::new(group.queues.iter().map(|(of, queue)| (*of, Offset(queue.start)))),
+        }
+    }
+
+    fn has(self, of: TopicPartition) -> bool {
+        match self {
+            Self::Committed(group) => group.offsets.contains_key(&of),
+            Self::Queues(group) => group.queue(of).is_some(),
+        }
+    }
+}
+
 impl Only {
-    fn groups<'a>(&self, machine: &'a Machine) -> impl Iterator<Item = (&'a str, &'a GroupOffsetsState)> {
-        machine.group_offsets().iter().filter(|(name, _)| self.group.as_ref().is_none_or(|of| of == name))
+    fn groups<'a>(&self, machine: &'a Machine) -> impl Iterator<Item = (&'a str, Positions<'a>)> {
+        let committed = machine.group_offsets().iter().map(|(name, group)| (name, Positions::Committed(group)));
+        let queues = machine.share_groups().iter().map(|(name, group)| (&**name, Positions::Queues(group)));
+        committed.chain(queues).filter(|(name, _)| self.group.as_ref().is_none_or(|of| of == name))
     }
 
     /// Returns the partition, unless it was deleted or its topic is filtered out.
@@ -195,19 +222,26 @@ pub fn each<'a>(
     mut visit: impl FnMut(Found<'a>),
 ) {
     let mut at_risk: Vec<(TopicPartition, &str, Offset)> = Vec::new();
-    for (group, state) in only.groups(machine) {
-        for (of, committed) in &state.offsets {
-            let Some((topic, partition)) = only.partition(machine, *of) else { continue };
+    let mut visit = |mut found: Found<'a>| {
+        let of = TopicPartition { topic: found.topic.id, partition: found.partition };
+        if let Some(queue) = machine.share_groups().get(found.group).and_then(|group| group.queue(of)) {
+            found.window.lag_records = machine.share_lag(of, queue) as i64;
+        }
+        visit(found);
+    };
+    for (group, positions) in only.groups(machine) {
+        for (of, committed) in positions.offsets() {
+            let Some((topic, partition)) = only.partition(machine, of) else { continue };
             let kept = RetentionLimits::by(node, machine, topic);
-            let position = machine.position(*of, committed.offset);
+            let position = machine.position(of, committed);
             if is_at_risk(kept, partition, position) {
-                at_risk.push((*of, group, committed.offset));
+                at_risk.push((of, group, committed));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
                     visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
                 }
             } else {
                 let window = window_not_at_risk(kept, partition, position);
-                visit(found(group, topic, partition, (of.partition, Some(committed.offset)), window));
+                visit(found(group, topic, partition, (of.partition, Some(committed)), window));
             }
         }
     }

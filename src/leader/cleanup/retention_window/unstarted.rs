@@ -8,18 +8,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{FactsAt, Found, Only, Window, found, is_at_risk, segments_of, window_not_at_risk};
+use super::{FactsAt, Found, Only, Positions, Window, found, is_at_risk, segments_of, window_not_at_risk};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
 use crate::leader::RetentionLimits;
 use crate::state::Machine;
-use crate::state::group_offsets::GroupOffsetsState;
 use crate::state::topics::Topic;
 use crate::types::{TopicId, TopicPartition};
 
 /// A topic and the groups that have committed offsets in it.
 struct Read<'a> {
     topic: &'a Topic,
-    groups: Vec<(&'a str, &'a GroupOffsetsState)>,
+    groups: Vec<(&'a str, Positions<'a>)>,
     /// The total number of their offsets in this topic.
     committed: usize,
 }
@@ -27,7 +26,7 @@ struct Read<'a> {
 impl<'a> Read<'a> {
     /// Returns the groups without an offset in the partition. Skipping the others costs one step per committed offset.
     fn unstarted(&self, of: TopicPartition) -> impl Iterator<Item = &'a str> {
-        self.groups.iter().filter(move |(_, state)| !state.offsets.contains_key(&of)).map(|(group, _)| *group)
+        self.groups.iter().filter(move |(_, state)| !state.has(of)).map(|(group, _)| *group)
     }
 }
 
@@ -60,8 +59,8 @@ fn read<'a>(machine: &'a Machine, only: &Only) -> BTreeMap<TopicId, Read<'a>> {
     let mut topics = BTreeMap::new();
     for (group, state) in only.groups(machine) {
         // Offsets are sorted, so those of one topic are adjacent.
-        for of in state.offsets.keys() {
-            let Some((topic, _)) = only.partition(machine, *of) else { continue };
+        for (of, _) in state.offsets() {
+            let Some((topic, _)) = only.partition(machine, of) else { continue };
             let read = topics.entry(of.topic).or_insert_with(|| Read { topic, groups: Vec::new(), committed: 0 });
             read.committed += 1;
             if read.groups.last().is_none_or(|(last, _)| *last != group) {

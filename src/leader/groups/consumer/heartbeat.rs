@@ -17,6 +17,7 @@ pub use crate::leader::request::consumer_group::{ConsumerGroupHeartbeat, Consume
 use crate::leader::request::consumer_group::{JOINS, LEAVES};
 use crate::leader::request::{Caller, Client};
 use crate::state::Machine;
+use crate::types::settings::group::ConsumerSettings;
 use crate::types::{Now, Refusal, TopicPartition};
 
 // The names of earlier releases.
@@ -53,7 +54,9 @@ impl Groups {
         if request.member_epoch == JOINS {
             self.open_consumer_group(machine, now, &id, out)?;
         }
-        let response = self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, cx));
+        let settings = self.consumer_settings(machine, &id);
+        let response =
+            self.with_consumers(now, &id, out, |group, cx| heartbeat(group, machine, caller, request, settings, cx));
         // If a classic group was converted for a member that was then refused, convert it back.
         self.follow_protocol(machine, now, &id, out);
         response.unwrap_or(Err(Refusal::UnknownMemberId))
@@ -114,6 +117,7 @@ fn heartbeat(
     machine: &Machine,
     caller: &Caller,
     request: ConsumerGroupHeartbeat,
+    settings: ConsumerSettings,
     cx: &mut Context<'_>,
 ) -> Result<ConsumerGroupStatus, Refusal> {
     let send_assignment = request.member_epoch == JOINS || request.is_full();
@@ -134,12 +138,11 @@ fn heartbeat(
     let resubscribed = group.subscribe(machine, &member_id, request.topics, pattern);
     let changed = resubscribed || assignor.is_some_and(|before| before != group.assignor());
     let reassigned = advance(group, machine, &member_id, changed, request.owned.as_ref(), cx);
-    let session_ms = u64::try_from(cx.settings.group_consumer_session_timeout_ms).unwrap_or(1);
-    cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + session_ms);
+    cx.shared.timers.set(session(group, &member_id), cx.now.mono_ms + settings.session_timeout_ms);
     let member = group.members.get(&member_id).ok_or(Refusal::UnknownMemberId)?;
     Ok(ConsumerGroupStatus {
         member_epoch: member.epoch,
-        heartbeat_interval_ms: cx.settings.group_consumer_heartbeat_interval_ms,
+        heartbeat_interval_ms: i32::try_from(settings.heartbeat_interval_ms).unwrap_or(i32::MAX),
         assignment: (send_assignment || reassigned).then(|| member.assigned.keys().copied().collect()),
         member_id,
     })

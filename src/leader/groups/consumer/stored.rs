@@ -35,7 +35,7 @@ impl Groups {
     ) {
         let mut group = ConsumerGroup::new(Arc::clone(id));
         (group.epoch, group.assignment_epoch) = epochs;
-        let default_session_ms = u64::try_from(self.settings.group_consumer_session_timeout_ms).unwrap_or(1);
+        let default_session_ms = self.consumer_settings(machine, id).session_timeout_ms;
         for (member_id, member) in &stored.members {
             let Some(member) = Member::load(member_id, member, patterns) else {
                 // It joins again, and then learns that its pattern is invalid.

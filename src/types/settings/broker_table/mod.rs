@@ -4,11 +4,14 @@
 //! Everything that `--set` accepts is listed. Ranges are Kafka's; `config::settings` has those of Katomic's own
 //! settings.
 
+mod groups;
 mod own;
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio};
+use super::group::DEAD_LETTER_PREFIX;
 use super::{Setting, SettingType, Valid};
+use groups::GROUPS;
 use own::OWN;
 
 const fn setting(
@@ -23,16 +26,18 @@ const fn setting(
 
 /// All broker settings.
 pub const BROKER_SETTINGS: &[Setting] = &{
-    let mut all = [OWN[0]; UP_TO_K.len() + OWN.len() + FROM_L.len()];
-    let (first, rest) = all.split_at_mut(UP_TO_K.len());
-    let (middle, last) = rest.split_at_mut(OWN.len());
-    first.copy_from_slice(UP_TO_K);
-    middle.copy_from_slice(OWN);
+    let mut all = [OWN[0]; UP_TO_F.len() + GROUPS.len() + OWN.len() + FROM_L.len()];
+    let (first, rest) = all.split_at_mut(UP_TO_F.len());
+    let (groups, rest) = rest.split_at_mut(GROUPS.len());
+    let (own, last) = rest.split_at_mut(OWN.len());
+    first.copy_from_slice(UP_TO_F);
+    groups.copy_from_slice(GROUPS);
+    own.copy_from_slice(OWN);
     last.copy_from_slice(FROM_L);
     all
 };
 
-const UP_TO_K: &[Setting] = &[
+const UP_TO_F: &[Setting] = &[
     setting(
         "auto.create.topics.enable",
         Boolean,
@@ -73,38 +78,8 @@ const UP_TO_K: &[Setting] = &[
         "The number of nodes: a topic that is created without a replication factor lists all voters.",
     ),
     setting("delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted."),
+    setting(DEAD_LETTER_PREFIX, String, Some("dlq."), Any, "How a dead-letter topic's name begins. Empty allows any."),
     setting("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), "Size limit of a Fetch response."),
-    setting(
-        "group.consumer.heartbeat.interval.ms",
-        Int,
-        Some("5000"),
-        AtLeast(1),
-        "Heartbeat interval of members of the consumer protocol.",
-    ),
-    setting(
-        "group.consumer.max.size",
-        Int,
-        Some("100000"),
-        AtLeast(1),
-        "Maximum number of members of a group of the consumer protocol.",
-    ),
-    setting(
-        "group.consumer.session.timeout.ms",
-        Int,
-        Some("45000"),
-        AtLeast(1),
-        "Session timeout of members of the consumer protocol.",
-    ),
-    setting(
-        "group.initial.rebalance.delay.ms",
-        Int,
-        Some("3000"),
-        AtLeast(0),
-        "How long a new group waits for more members.",
-    ),
-    setting("group.max.session.timeout.ms", Int, Some("1800000"), Any, "Maximum session timeout of a member."),
-    setting("group.max.size", Int, Some("100000"), AtLeast(1), "Maximum number of members of a group."),
-    setting("group.min.session.timeout.ms", Int, Some("6000"), Any, "Minimum session timeout of a member."),
 ];
 
 const FROM_L: &[Setting] = &[

@@ -270,7 +270,25 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     (
         "group.coordinator.rebalance.protocols group.consumer.assignors group.consumer.migration.policy
          group.coordinator.new.enable",
-        Prefers("", "the classic and the consumer protocol are always available, with uniform and range assignors"),
+        Prefers("", "classic, consumer and share groups are always available, with the built-in assignors"),
+    ),
+    // Share groups.
+    ("group.share.enable", Prefers("true", "share groups are always available")),
+    (
+        "errors.deadletterqueue.auto.create.topics.enable",
+        Prefers(OFF, "dead-letter topics are not created automatically"),
+    ),
+    (
+        "group.share.assign* group.share.max.assignment.* group.share.min.assignment.*",
+        Holds("every member of a share group gets every subscribed partition, at once"),
+    ),
+    (
+        "share.coordinator.* share.fetch.* group.share.initialize.* group.share.persister.* group.share.dlq.manager.*",
+        Holds("share groups are kept in the Raft log, and have no coordinator of their own"),
+    ),
+    (
+        "group.share.* share.* errors.deadletterqueue.*",
+        Prefers("", "there is no such broker setting; `katomic group config` changes the settings of a group"),
     ),
     // What already holds.
     (
@@ -310,7 +328,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
         Holds("records are stored in format 2, and the nodes agree on their feature level themselves"),
     ),
     (
-        "group.share.* group.streams.* share.* errors.deadletterqueue.* delegation.token.* zookeeper.* telemetry.*
+        "group.streams.* delegation.token.* zookeeper.* telemetry.*
          iceberg_* datalake_* data_transforms_* emergency_disable_data_transforms shadow_link_* max_in_flight_*
          enable_mpx_extensions virtual_cluster_* enable_usage usage_* debug_* cpu_profiler_* openssl_* coproc_*
          enable_coproc cloud_topics_*",
@@ -333,8 +351,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
          broker.session.timeout.ms broker.id.generation.enable reserved.broker.max.id connection.failed.*
          control.plane.listener.name controller.* early.start.listeners delete.records.purgatory.* fetch.purgatory.*
          producer.purgatory.* group.consumer.assign* group.consumer.max.assignment.* group.consumer.min.*
-         group.consumer.max.heartbeat.interval.ms group.consumer.max.session.timeout.ms group.consumer.regex.*
-         group.coordinator.* initial.broker.registration.timeout.ms internal.metadata.*
+         group.consumer.regex.* group.coordinator.* initial.broker.registration.timeout.ms internal.metadata.*
          log.cleaner.dedupe.buffer.size log.cleaner.io.* log.cleaner.threads log.dir.failure.timeout.ms
          log.index.interval.bytes log.initial.task.delay.ms log.preallocate log.roll.jitter.*
          log.segment.delete.delay.ms max.request.partition.size.limit metadata.* num.io.threads num.network.threads

@@ -15,7 +15,6 @@ pub(crate) const TOPIC_NAMES: &[Row] = &[
         Holds("records are stored and served in format 2, and never converted"),
     ),
     ("compaction.strategy", Needs("offset", "compaction keeps the record with the highest offset")),
-    ("errors.deadletterqueue.group.enable", Holds("there are no share groups")),
     ("redpanda.leaders.preference", Holds("one node leads every partition")),
     (
         "redpanda.remote.recovery redpanda.remote.readreplica redpanda.cloud_topic.enabled",

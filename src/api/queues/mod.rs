@@ -1,0 +1,47 @@
+//! The APIs of share groups (KIP-932). The logic is in `leader/queues`, and `docs/queues.md` has the rules.
+
+pub(super) mod acknowledge;
+mod exchange;
+pub(super) mod fetch;
+pub(super) mod members;
+pub(super) mod offsets;
+mod records;
+pub(super) mod resets;
+
+use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, StrBytes};
+use uuid::Uuid;
+
+use super::reply::wire;
+use super::schema::share;
+use super::{Call, Malformed};
+use crate::state::topics::Topics;
+use crate::types::{Refusal, TopicId};
+
+/// Decodes a request of any version. Also returns the fields that its type lacks.
+fn decode<R: Decodable>(call: &Call<'_>, key: ApiKey, api: &'static str) -> Result<(R, Bytes), Malformed> {
+    let malformed = |reason: String| Malformed { api, version: call.version, reason };
+    let mut known = share::known(key, call.version, &call.body).ok_or_else(|| malformed("cut short".into()))?;
+    let request =
+        R::decode(&mut known.body, known.version).map_err(|error| malformed(error.to_string().trim().into()))?;
+    Ok((request, known.newer))
+}
+
+fn public_id(topics: &Topics, own: TopicId) -> Uuid {
+    Uuid::from_bytes(topics.public_id(own).0)
+}
+
+/// Words the coordinator's refusal, where its code does not say enough.
+fn explain(refusal: Refusal) -> Option<StrBytes> {
+    Some(wire(match refusal {
+        Refusal::GroupIdNotFound => "The group does not exist, or is not a share group.",
+        Refusal::NonEmptyGroup => "The share group has members.",
+        Refusal::GroupMaxSizeReached => "The share group has as many members as group.share.max.size allows.",
+        Refusal::PolicyViolation => "Share groups need feature level 3: upgrade every node.",
+        Refusal::Loading => "The leader is new, the cluster is below feature level 3, or the group waits for the link.",
+        Refusal::Overloaded => "The leader is overloaded, or the memory for share groups is used up.",
+        Refusal::StorageError => "The leader's disk is full.",
+        _ => return None,
+    }))
+}

@@ -1,0 +1,142 @@
+//! DescribeShareGroupOffsets (key 90), versions 0–1. Version 1 adds the lag (KIP-1226).
+//!
+//! It needs Describe on the group and on each topic. As in Kafka, an unknown group, topic or queue is no error, and has
+//! the start offset −1. A tagged field asks for more (`types/queue_details.rs`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::BufMut;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
+use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest};
+use serde::Serialize;
+
+use crate::api::pieces::Pieces;
+use crate::api::rules::access::Access;
+use crate::api::{Call, Malformed, Reply, errors};
+use crate::leader::request::Response;
+use crate::leader::request::queues::{DescribedShareGroup, QueueRequest, QueueResponse};
+use crate::state::Machine;
+use crate::state::queues::ShareGroup;
+use crate::types::acl::Operation::Describe;
+use crate::types::acl::ResourceType;
+use crate::types::queue_details::{GroupDetails, QueueDetails, TAG};
+use crate::types::{PartitionId, Refusal, TopicId, TopicPartition};
+
+const API: ApiKey = ApiKey::DescribeShareGroupOffsets;
+/// The first version with the lag.
+const LAG: i16 = 1;
+
+/// Answers DescribeShareGroupOffsets.
+pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
+    let (mut request, _) = super::decode::<DescribeShareGroupOffsetsRequest>(&call, API, "DescribeShareGroupOffsets")?;
+    let (version, caller, log, access) =
+        (call.version, Arc::clone(call.caller), call.api.log.clone(), call.access(API));
+    let mut seen = BTreeSet::new();
+    request.groups.retain(|group| seen.insert(group.group_id.clone()));
+    let ids = request.groups.iter().map(|group| group.group_id.as_str().into()).collect();
+    Ok(call.answer(QueueRequest::Describe(ids).into(), move |response| {
+        let (found, refusal) = match response {
+            Response::Queue(QueueResponse::Described(found)) => (found, None),
+            Response::Refused(refusal) => (vec![None; request.groups.len()], Some(refusal)),
+            _ => return None,
+        };
+        let cluster_id = request.unknown_tagged_fields.contains_key(&TAG).then(|| log.cluster_id());
+        let mut out = Pieces::new(true);
+        out.head.put_i32(0); // throttle time
+        out.array(request.groups.iter().zip(&found), |out, (asked, led)| {
+            let denied = access.as_ref().and_then(|it| it.denies(Describe, (ResourceType::Group, &asked.group_id)));
+            let refusal = refusal.or(asked.group_id.is_empty().then_some(Refusal::InvalidGroupId));
+            let code = denied.or_else(|| Some(errors::code(refusal?, API, version, &caller)));
+            log.read(|machine| {
+                let stored = machine.share_groups().entry(&asked.group_id).map(|it| &**it).filter(|_| code.is_none());
+                let (access, cluster_id) = (access.as_ref(), cluster_id.as_deref());
+                Group { machine, access, version, cluster_id, stored, led: led.as_ref() }.encode(out, asked, code);
+            });
+        });
+        out.no_tagged_fields();
+        Some(out.finish())
+    }))
+}
+
+/// What one group of the response is made from.
+struct Group<'a> {
+    machine: &'a Machine,
+    access: Option<&'a Access>,
+    version: i16,
+    /// Present if details were asked for.
+    cluster_id: Option<&'a str>,
+    stored: Option<&'a ShareGroup>,
+    led: Option<&'a DescribedShareGroup>,
+}
+
+impl Group<'_> {
+    fn encode(&self, out: &mut Pieces, asked: &Asked, code: Option<i16>) {
+        let topics = match asked.topics.as_ref().filter(|_| code.is_none()) {
+            Some(named) => named.iter().map(|it| (it.topic_name.as_str(), it.partitions.clone())).collect(),
+            None => self.all_topics(),
+        };
+        out.string(&asked.group_id);
+        out.array(topics.iter(), |out, (name, partitions)| {
+            let denied = self.access.and_then(|access| access.denies(Describe, (ResourceType::Topic, name)));
+            let id =
+                self.machine.topics().named(name).filter(|_| denied.is_none()).map_or(TopicId::default(), |it| it.id);
+            out.string(name);
+            out.head.put_slice(&self.machine.topics().public_id(id).0);
+            out.array(partitions.iter(), |out, at| {
+                self.encode_queue(out, TopicPartition { topic: id, partition: *at }, denied)
+            });
+            out.no_tagged_fields();
+        });
+        out.head.put_i16(code.unwrap_or(0));
+        out.nullable(None);
+        let letters_wait = self.led.and_then(|led| led.letters_wait).map(str::to_owned);
+        put_details(
+            out,
+            self.stored.zip(self.cluster_id).map(|(it, id)| GroupDetails {
+                epoch: it.epoch.text(id),
+                is_atomic: it.is_atomic(),
+                letters_wait,
+            }),
+        );
+    }
+
+    /// Returns the visible topics that have queues.
+    fn all_topics(&self) -> Vec<(&str, Vec<PartitionId>)> {
+        let queues: Vec<_> = self.stored.iter().flat_map(|group| group.queues.keys()).collect();
+        let topics = queues.chunk_by(|one, next| one.topic == next.topic).filter_map(|of_topic| {
+            let name = self.machine.topics().get(of_topic[0].topic)?.name.as_str();
+            let is_visible = self.access.is_none_or(|access| access.sees(Describe, (ResourceType::Topic, name)));
+            is_visible.then(|| (name, of_topic.iter().map(|of| of.partition).collect()))
+        });
+        topics.collect()
+    }
+
+    fn encode_queue(&self, out: &mut Pieces, of: TopicPartition, denied: Option<i16>) {
+        let queue = self.stored.and_then(|group| group.queue(of));
+        let holds = self.led.and_then(|led| led.holds.get(&of)).copied().unwrap_or_default();
+        let details = queue.map(|queue| QueueDetails {
+            lag: self.machine.share_lag(of, queue),
+            locked: holds.locked,
+            backing_off: holds.backing_off,
+            owed: queue.owed.count(),
+        });
+        out.head.put_i32(of.partition);
+        out.head.put_i64(queue.map_or(-1, |queue| queue.start));
+        out.head.put_i32(queue.and(self.machine.applied()).map_or(0, |(_, term)| term.leader_epoch()));
+        if self.version >= LAG {
+            out.head.put_i64(details.map_or(-1, |details| details.lag as i64));
+        }
+        out.head.put_i16(denied.unwrap_or(0));
+        out.nullable(None);
+        put_details(out, self.cluster_id.and(details));
+    }
+}
+
+/// Writes the tagged fields of a struct.
+fn put_details(out: &mut Pieces, details: Option<impl Serialize>) {
+    let Some(details) = details else { return out.no_tagged_fields() };
+    let json = serde_json::to_vec(&details).expect("the details can be encoded into memory");
+    [1, TAG as u32, json.len() as u32].into_iter().for_each(|number| out.varint(number));
+    out.head.put_slice(&json);
+}

@@ -1,0 +1,213 @@
+//! Decides which waiting fetch reads which offsets.
+//!
+//! Whatever makes records available offers their queue at once. So a new fetch overtakes no earlier one.
+
+use std::sync::Arc;
+
+use super::group::ShareHandler;
+use super::holds::{Claim, HOLDS_BYTES};
+use super::{BYTES_MAX, Drain};
+use crate::leader::request::queues::{Claims, QueueResponse, SessionStatus, ShareFetch, Step};
+use crate::leader::request::{Response, Token};
+use crate::types::offset_map::{Offsets, count};
+use crate::types::{Refusal, TopicPartition};
+
+/// After this long, the claim of a stalled client passes on.
+const CLAIM_MS: u64 = 1_000;
+/// The longest wait of a fetch whose member has acknowledgements that must not stay behind it.
+const SHORT_WAIT_MS: u64 = 50;
+/// The most queues that one fetch claims.
+const CLAIMS_MAX: usize = 256;
+/// The most reads of one claim. Available offsets that are at most `SPAN_GAP_MAX` apart share one.
+const SPANS_MAX: usize = 16;
+const SPAN_GAP_MAX: i64 = 64;
+
+#[derive(Debug)]
+pub(super) struct Fetching {
+    /// Its first token, which orders fetches by arrival.
+    pub id: u64,
+    /// `None` while its caller reads.
+    pub token: Option<Token>,
+    pub member: Arc<str>,
+    acks: Vec<Result<(), Refusal>>,
+    pub wanted: ShareFetch,
+    pub deadline_ms: u64,
+    /// It claims nothing before then, because it waits for more bytes.
+    pub resumes_ms: Option<u64>,
+    pub claimed: Vec<TopicPartition>,
+    /// The isolation level of its claims.
+    pub reads_committed: bool,
+}
+
+impl Fetching {
+    pub fn new(
+        token: Token,
+        member: Arc<str>,
+        acks: Vec<Result<(), Refusal>>,
+        wanted: ShareFetch,
+        now_ms: u64,
+    ) -> Self {
+        let (id, deadline_ms, claimed) = (token.0, now_ms + wanted.wait_ms, Vec::new());
+        Self {
+            id,
+            token: Some(token),
+            member,
+            acks,
+            wanted,
+            deadline_ms,
+            resumes_ms: None,
+            claimed,
+            reads_committed: false,
+        }
+    }
+
+    fn may_claim(&self) -> bool {
+        self.token.is_some() && self.resumes_ms.is_none()
+    }
+}
+
+impl ShareHandler<'_, '_> {
+    pub fn session_response(&self, acks: Vec<Result<(), Refusal>>, step: Step) -> Response {
+        Response::Queue(QueueResponse::Session(SessionStatus { lock_ms: self.settings.lock_ms, acks, step }))
+    }
+
+    pub fn begin_fetch(&mut self, mut fetching: Fetching) {
+        let id = fetching.id;
+        if self.group.sessions.get(&fetching.member).is_none_or(|session| session.fetch != Some(id)) {
+            return self.answer(&mut fetching, Step::Done(Vec::new()));
+        }
+        if self.shared.drain != Drain::No || self.has_last_attempt(&fetching.member) {
+            fetching.deadline_ms = fetching.deadline_ms.min(self.now_ms + SHORT_WAIT_MS);
+        }
+        for of_topic in fetching.wanted.partitions.chunk_by(|one, next| one.topic == next.topic) {
+            self.watch(of_topic[0].topic);
+        }
+        self.group.fetches.insert(id, fetching);
+        self.advance(id);
+    }
+
+    /// Lets a fetch claim. If it finds nothing, it waits until its deadline.
+    pub fn advance(&mut self, id: u64) {
+        self.claim(id);
+        match self.group.fetches.get(&id).filter(|fetching| fetching.token.is_some()) {
+            Some(fetching) if fetching.deadline_ms <= self.now_ms => self.end_fetch(id),
+            Some(fetching) => self.wake_at(fetching.resumes_ms.unwrap_or(fetching.deadline_ms)),
+            None => {}
+        }
+    }
+
+    /// Ends a fetch without records.
+    pub fn end_fetch(&mut self, id: u64) {
+        let Some(mut fetching) = self.group.fetches.remove(&id) else { return };
+        self.answer(&mut fetching, Step::Done(Vec::new()));
+        self.end_claims(id, &fetching.claimed);
+    }
+
+    pub fn end_fetches(&mut self) {
+        for (id, mut fetching) in std::mem::take(&mut self.group.fetches) {
+            self.answer(&mut fetching, Step::Done(Vec::new()));
+            self.end_claims(id, &fetching.claimed);
+        }
+    }
+
+    pub fn answer(&mut self, fetching: &mut Fetching, step: Step) {
+        if let Some(token) = fetching.token.take() {
+            let response = self.session_response(std::mem::take(&mut fetching.acks), step);
+            self.cx.reply(token, response);
+        }
+    }
+
+    /// Passes a fetch's claims on.
+    pub fn end_claims(&mut self, id: u64, claimed: &[TopicPartition]) {
+        claimed.iter().for_each(|of| _ = self.holds(*of).claim.take_if(|claim| claim.fetch == Some(id)));
+        claimed.iter().for_each(|of| self.offer(*of));
+    }
+
+    /// Gives a queue to the first waiting fetch that can use it.
+    pub fn offer(&mut self, of: TopicPartition) {
+        self.prune(of);
+        let mut from = 0;
+        while !self.group.fetches.is_empty() && self.spans(of, 1, true).is_some() {
+            let mut waiting = self.group.fetches.range(from..).filter(|(_, fetching)| fetching.may_claim());
+            let Some((&id, _)) = waiting.find(|(_, it)| it.wanted.partitions.binary_search(&of).is_ok()) else {
+                return;
+            };
+            self.claim(id);
+            from = id + 1;
+        }
+    }
+
+    pub fn offer_all(&mut self) {
+        self.group.fetches.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.claim(id));
+    }
+
+    /// Returns whether records may be locked now.
+    pub fn hands_out(&self) -> bool {
+        self.group.resets == 0 && self.shared.drain == Drain::No
+    }
+
+    /// Returns whether a member has a lock on a last attempt. It gets no second one meanwhile: a client that fetches
+    /// ahead would take that record with it, if the first one kills it.
+    pub fn has_last_attempt(&self, member: &str) -> bool {
+        let last = self.group.sessions.get(member).and_then(|session| session.last_attempt);
+        last.and_then(|(of, at)| self.group.queues.get(&of)?.held.get(at)).is_some_and(|hold| hold.is_lock_of(member))
+    }
+
+    /// Claims queues for a waiting fetch until they have enough records. Its partitions take turns to be first.
+    fn claim(&mut self, id: u64) {
+        let Some(Fetching { member, wanted, .. }) = self.group.fetches.get(&id).filter(|it| it.may_claim()) else {
+            return;
+        };
+        let served_last = self.group.sessions.get(member).and_then(|session| session.served_last);
+        let (served, next) =
+            wanted.partitions.split_at(wanted.partitions.partition_point(|of| Some(*of) <= served_last));
+        let (mut spans, mut left, takes_last) = (Vec::new(), wanted.records_max, !self.has_last_attempt(member));
+        for of in next.iter().chain(served) {
+            if let Some((found, records)) = self.spans(*of, left, takes_last) {
+                spans.push((*of, found));
+                left -= records;
+            }
+            if left == 0 || spans.len() == CLAIMS_MAX {
+                break;
+            }
+        }
+        if spans.is_empty() {
+            return;
+        }
+        let mut fetching = self.group.fetches.remove(&id).expect("it was just found");
+        let (until_ms, reads_committed) = (self.now_ms + CLAIM_MS, self.settings.reads_committed);
+        (fetching.claimed, fetching.reads_committed) = (spans.iter().map(|(of, _)| *of).collect(), reads_committed);
+        fetching.claimed.iter().for_each(|of| self.holds(*of).claim = Some(Claim { fetch: Some(id), until_ms }));
+        self.wake_at(until_ms);
+        self.answer(&mut fetching, Step::Read(Claims { fetch: id, reads_committed, spans }));
+        self.group.fetches.insert(id, fetching);
+    }
+
+    /// Returns what to read for the lowest available offsets of a queue that can be claimed, and how many they are.
+    fn spans(&self, of: TopicPartition, records_max: u64, takes_last: bool) -> Option<(Vec<Offsets>, u64)> {
+        let is_free = self
+            .group
+            .queues
+            .get(&of)
+            .map_or(self.shared.bytes + HOLDS_BYTES <= BYTES_MAX, |holds| holds.claim.is_none());
+        let end = self.readable_end(of).filter(|_| is_free && self.hands_out())?;
+        let wanted = Some(records_max.min(self.room(of))).filter(|wanted| *wanted > 0)?;
+        let (mut spans, mut found) = (Vec::<Offsets>::new(), 0);
+        for (free, attempt) in self.available(of, 0..end) {
+            let is_last = self.is_last_attempt(of, attempt);
+            if is_last && !takes_last {
+                continue;
+            }
+            let taken = if is_last { 1 } else { count(&free).min(wanted - found) };
+            match spans.last_mut().filter(|last| free.start - last.end <= SPAN_GAP_MAX) {
+                Some(last) => last.end = free.start + taken as i64,
+                None => spans.push(free.start..free.start + taken as i64),
+            }
+            found += taken;
+            if is_last || found == wanted || spans.len() == SPANS_MAX {
+                break;
+            }
+        }
+        (found > 0).then_some((spans, found))
+    }
+}

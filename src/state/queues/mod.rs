@@ -1,0 +1,133 @@
+//! Share groups (`docs/queues.md`), and the settings of groups of every kind.
+//!
+//! A *queue* is one group's state for one partition. A record is *open* until it is *settled*, and the first settlement
+//! in the log wins. Members and locks are only in the leader's memory: they save work, and no promise rests on them.
+
+mod apply;
+mod group;
+mod jobs;
+mod letters;
+mod queue;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::ordered::ordered;
+use super::{At, Machine};
+use crate::types::TopicPartition;
+pub use group::ShareGroup;
+pub use queue::{Debt, Queue};
+
+/// Beyond this estimate of their memory, no group, setting or queue is added. Replicas with different limits would
+/// diverge.
+const BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 256 << 20 };
+
+/// Every id that names a share group, or has settings.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ShareGroups {
+    #[serde(deserialize_with = "ordered")]
+    by_id: imbl::OrdMap<Arc<str>, Arc<ShareGroup>>,
+    #[serde(skip)]
+    bytes: usize,
+    /// The groups that owe dead letters.
+    #[serde(skip)]
+    owing: imbl::OrdSet<Arc<str>>,
+}
+
+impl ShareGroups {
+    /// Returns what is stored for an id, which may be only the settings of another kind of group.
+    pub fn entry(&self, id: &str) -> Option<&Arc<ShareGroup>> {
+        self.by_id.get(id)
+    }
+
+    /// Returns that for all ids, in order.
+    pub fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<ShareGroup>)> {
+        self.by_id.iter()
+    }
+
+    /// Returns a share group.
+    pub fn get(&self, id: &str) -> Option<&Arc<ShareGroup>> {
+        self.entry(id).filter(|group| group.created.is_some())
+    }
+
+    /// Returns the share groups, ordered by id.
+    pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<ShareGroup>)> {
+        self.entries().filter(|(_, group)| group.created.is_some())
+    }
+
+    /// Returns the groups that owe dead letters.
+    pub fn owing(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<ShareGroup>)> {
+        self.owing.iter().filter_map(|id| self.by_id.get_key_value(id))
+    }
+
+    /// Returns the estimate of their memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.bytes >= BYTES_MAX
+    }
+
+    /// Derives the counts after a checkpoint was loaded.
+    pub(super) fn index(&mut self) {
+        self.bytes = self.by_id.keys().map(|id| id.len()).sum();
+        self.change_where(|_| true, ShareGroup::recount);
+    }
+
+    /// Follows a recovery, after which lost offsets are assigned again.
+    pub(super) fn replace_epochs(&mut self, at: At) {
+        self.change_where(|_| true, |group| group.replace_epoch(at));
+    }
+
+    /// Changes what is stored for an id, which may be nothing yet.
+    fn add_and_change(&mut self, at: At, id: &Arc<str>, change: impl FnOnce(&mut ShareGroup)) {
+        if !self.by_id.contains_key(id) {
+            let mut group = ShareGroup::default();
+            group.replace_epoch(at);
+            self.by_id.insert(id.clone(), group.into());
+            self.bytes += id.len();
+        }
+        self.change(id, |group| {
+            change(group);
+            group.recount();
+        });
+    }
+
+    /// Changes what is stored for an id, and forgets the id if nothing is left.
+    fn change(&mut self, id: &Arc<str>, change: impl FnOnce(&mut ShareGroup)) {
+        let Some(group) = self.by_id.get_mut(id).map(Arc::make_mut) else { return };
+        self.bytes -= group.bytes;
+        let was_owing = group.owed() > 0;
+        change(group);
+        match (was_owing, group.owed() > 0) {
+            (false, true) => drop(self.owing.insert(id.clone())),
+            (true, false) => drop(self.owing.remove(id)),
+            _ => {}
+        }
+        if group.created.is_some() || !group.configs.is_empty() {
+            self.bytes += group.bytes;
+        } else {
+            self.bytes -= id.len();
+            self.by_id.remove(id);
+        }
+    }
+
+    fn change_where(&mut self, is_affected: impl Fn(&ShareGroup) -> bool, change: impl Fn(&mut ShareGroup)) {
+        let ids: Vec<_> = self.entries().filter(|(_, group)| is_affected(group)).map(|(id, _)| id.clone()).collect();
+        ids.iter().for_each(|id| self.change(id, &change));
+    }
+}
+
+impl Machine {
+    /// Returns the share groups, and the settings of groups.
+    pub(crate) fn share_groups(&self) -> &ShareGroups {
+        &self.share_groups
+    }
+
+    /// Returns the number of open offsets, without the markers and aborted records at the partition's end.
+    pub(crate) fn share_lag(&self, of: TopicPartition, queue: &Queue) -> u64 {
+        self.end_of_records(of).map_or(0, |end| queue.open_count_below(end.0))
+    }
+}
