@@ -200,7 +200,9 @@ impl Decider<'_> {
         }
         let fallback = known.map(Answer::version);
         match self.add(subject, wanted, parsed, (submitted.version, id), parser) {
-            Ok((answer, record)) => Ok(Plan { fallback, ..Plan::new(answer, declaration.into_iter().chain([record]).collect()) }),
+            Ok((answer, record)) => {
+                Ok(Plan { fallback, ..Plan::new(answer, declaration.into_iter().chain([record]).collect()) })
+            }
             Err(error) => fallback.map(Plan::from).ok_or(error),
         }
     }

@@ -172,13 +172,16 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
         let only = if status == 200 { "config_version" } else { name };
         assert!(code == status && body.as_object().unwrap().keys().eq([only]), "{name}: {body}");
     }
-    let secrets = ["cloud_storage_access_key", "cloud_storage_secret_key", "license_key"].map(|it| json!({ it: all[it] }));
+    let secrets =
+        ["cloud_storage_access_key", "cloud_storage_secret_key", "license_key"].map(|it| json!({ it: all[it] }));
     for right in secrets.into_iter().chain([json!({ "rpk": { "kafka_api": { "sasl": { "password": "hunter4" } } } })]) {
         let wrong: Value = right.to_string().replace("hunter", "guess").parse().unwrap();
         let [right, wrong] = [right, wrong].map(|guess| put(admin, &json!({ "upsert": guess })));
         assert!(right.0 == 400 && right == wrong, "{right:?}, {wrong:?}");
     }
-    assert!(broker.log().contains("secret is skipped") && !broker.json("/v1/cluster_config").to_string().contains("hunter"));
+    assert!(
+        broker.log().contains("secret is skipped") && !broker.json("/v1/cluster_config").to_string().contains("hunter")
+    );
     let stored = broker.json("/v1/cluster_config?include_defaults=false");
     assert!(stored["log_retention_ms"] == 5 && stored["storage_min_free_bytes"].is_null(), "{stored}");
     for (query, status) in
