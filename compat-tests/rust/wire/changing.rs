@@ -16,7 +16,7 @@ const SUBTRACT: i8 = 3;
 
 pub type Operation<'a> = (&'a str, i8, Option<&'a str>);
 
-fn resource(
+pub fn resource(
     kind: i8,
     name: &str,
     operations: &[Operation<'_>],

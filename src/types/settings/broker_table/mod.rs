@@ -9,10 +9,11 @@ mod own;
 
 use super::SettingType::{Boolean, Double, Int, List, Long, String};
 use super::Valid::{Any, AtLeast, Between, OneOf, Ratio};
-use super::group::DEAD_LETTER_PREFIX;
 use super::{Setting, SettingType, Valid};
 use groups::GROUPS;
 use own::OWN;
+
+pub(super) const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 const fn setting(
     name: &'static str,

@@ -10,6 +10,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use super::broker_table::DEAD_LETTER_PREFIX;
 use super::{BROKER_SETTINGS, Setting, broker_setting, names};
 pub(crate) use reset::OffsetReset;
 pub(crate) use table::GROUP_SETTINGS;
@@ -31,8 +32,6 @@ const SESSION: &str = "share.session.timeout.ms";
 
 /// The topic setting that lets a topic receive dead letters.
 pub(crate) const DEAD_LETTERS_ENABLED: &str = "errors.deadletterqueue.group.enable";
-/// The broker setting that restricts the names of such topics.
-pub(super) const DEAD_LETTER_PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
 
 /// The default back-off in an atomic group, where a job may be delivered without limit.
 const ATOMIC_BACKOFF_MS: u64 = 1_000;
