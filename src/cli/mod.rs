@@ -53,7 +53,7 @@ pub enum Command {
     Top(top::TopArgs),
     /// Manages topics, and produces and consumes records.
     Topic(topic::TopicArgs),
-    /// Lists, describes and deletes consumer groups, and resets their offsets.
+    /// Lists, describes, configures and deletes consumer groups and share groups, and resets their offsets.
     Group(group::GroupArgs),
     /// Lists, describes and aborts transactions.
     Txn(txn::TxnArgs),

@@ -2,6 +2,7 @@
 
 mod responses;
 mod secure;
+mod share;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -196,6 +197,17 @@ impl Client {
             // The broker closes an idle connection when its login ends, so the old one may be gone.
             *self = Self::open(&self.address, &self.options)?;
         }
+        self.send_edited(request, newest, |_, _| {})
+    }
+
+    /// Sends a request on the present connection. For a version that `kafka-protocol` does not know, `edit` gets the
+    /// frame in the latest one that it knows, and the position of the body.
+    fn send_edited<R: Request>(
+        &mut self,
+        request: &R,
+        newest: i16,
+        edit: impl FnOnce(&mut BytesMut, usize),
+    ) -> Result<Sent, String> {
         let name = api_name(R::KEY);
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
@@ -205,7 +217,7 @@ impl Client {
         if self.options.checks_responses && responses::schema(R::KEY, version).is_none() {
             return Err(format!("{} serves {name} only up to version {most}, {TOO_OLD}", self.address));
         }
-        let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name));
+        let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name), edit);
         let frame = frame.map_err(|error| format!("{name}: {error}"))?;
         self.next = self.next.wrapping_add(1);
         let written = self.stream.write_all(&frame).and_then(|()| self.stream.flush());
@@ -218,6 +230,11 @@ impl Client {
     /// # Errors
     /// If the broker closes the connection, or sends a malformed response.
     pub fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response, String> {
+        let mut body = self.receive_body::<R>(sent)?;
+        R::Response::decode(&mut body, sent.version).map_err(|error| unreadable(R::KEY, error))
+    }
+
+    fn receive_body<R: Request>(&mut self, sent: Sent) -> Result<Bytes, String> {
         let name = api_name(R::KEY);
         let bytes_max = match self.options.checks_responses {
             true if R::KEY == ApiKey::Fetch as i16 => CHECKED_BYTES_MAX + BATCH_BYTES_MAX,
@@ -225,18 +242,17 @@ impl Client {
             false => RESPONSE_BYTES_MAX,
         };
         let mut response = self.read_frame(bytes_max).map_err(|error| format!("{name}: {}: {error}", self.address))?;
-        let unreadable = |error| format!("the answer to {name} cannot be read: {error}");
         let header_version = R::Response::header_version(sent.version);
         if let Some(schema) = responses::schema(R::KEY, sent.version).filter(|_| self.options.checks_responses) {
             let checked = schema.check_response(sent.version, header_version, &response);
             checked.map_err(|error| format!("{name}: {}: the response is malformed: {error}", self.address))?;
         }
         let header = ResponseHeader::decode(&mut response, header_version);
-        self.answered = header.map_err(unreadable)?.correlation_id;
+        self.answered = header.map_err(|error| unreadable(R::KEY, error))?.correlation_id;
         if self.answered != sent.id {
             return Err(format!("{name}: {}: an answer to request {}, not {}", self.address, self.answered, sent.id));
         }
-        R::Response::decode(&mut response, sent.version).map_err(unreadable)
+        Ok(response)
     }
 
     fn read_frame(&mut self, bytes_max: usize) -> io::Result<Bytes> {
@@ -300,11 +316,16 @@ fn api_name(key: i16) -> String {
     ApiKey::try_from(key).map_or_else(|()| key.to_string(), |key| format!("{key:?}"))
 }
 
+fn unreadable(key: i16, error: impl std::fmt::Display) -> String {
+    format!("the answer to {} cannot be read: {error}", api_name(key))
+}
+
 /// Encodes a request with its length and header.
 fn frame<R: Request>(
     request: &R,
     version: i16,
     (id, name): (i32, &'static str),
+    edit: impl FnOnce(&mut BytesMut, usize),
 ) -> Result<BytesMut, Box<dyn std::error::Error>> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
@@ -313,8 +334,12 @@ fn frame<R: Request>(
         .with_client_id(Some(StrBytes::from_static_str(name)));
     let mut frame = BytesMut::from(&[0; 4][..]);
     encode_request_header_into_buffer(&mut frame, &header)?;
-    frame.reserve(request.compute_size(version)?);
-    request.encode(&mut frame, version)?;
+    let (body_at, known) = (frame.len(), version.min(R::VERSIONS.max));
+    frame.reserve(request.compute_size(known)?);
+    request.encode(&mut frame, known)?;
+    if known < version {
+        edit(&mut frame, body_at);
+    }
     let length = u32::try_from(frame.len() - 4)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(frame)

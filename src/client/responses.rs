@@ -56,6 +56,9 @@ const LIST_TRANSACTIONS: &[Field] =
 const WRITTEN: Field = all(Structs(&[all(Str), all(Plain(&I32))]));
 const DESCRIBE_TRANSACTIONS: &[Field] =
     &[all(I32), all(Structs(&[all(I16), all(Str), all(Str), all(I32), all(I64), all(I64), all(I16), WRITTEN]))];
+const QUEUES: Field = all(Structs(&[all(I32), all(I64), all(I32), since(1, I64), all(I16), all(Str)]));
+const SHARE_OFFSETS: &[Field] =
+    &[all(I32), all(Structs(&[all(Str), all(Structs(&[all(Str), all(Uuid), QUEUES])), all(I16), all(Str)]))];
 
 /// Returns the schema of a response, if this version of it can be checked.
 pub(super) fn schema(key: i16, version: i16) -> Option<Schema> {
@@ -76,6 +79,7 @@ pub(super) fn schema(key: i16, version: i16) -> Option<Schema> {
         (ApiKey::DescribeUserScramCredentials, 0) => (0, DESCRIBE_USERS),
         (ApiKey::ListTransactions, 0) => (0, LIST_TRANSACTIONS),
         (ApiKey::DescribeTransactions, 0) => (0, DESCRIBE_TRANSACTIONS),
+        (ApiKey::DescribeShareGroupOffsets, 0..=1) => (0, SHARE_OFFSETS),
         _ => return None,
     };
     Some(Schema { flexible_since, fields })
@@ -85,7 +89,7 @@ pub(super) fn schema(key: i16, version: i16) -> Option<Schema> {
 mod tests {
     use bytes::{BufMut, BytesMut};
     use kafka_protocol::messages as m;
-    use kafka_protocol::protocol::{Decodable, Encodable};
+    use kafka_protocol::protocol::{Decodable, Encodable, Message};
 
     use super::*;
     use crate::types::schema::Kind;
@@ -116,8 +120,9 @@ mod tests {
         }
     }
 
-    fn agrees<R: Decodable + Encodable>(key: ApiKey) {
-        let versions: Vec<i16> = (0..20).filter(|version| schema(key as i16, *version).is_some()).collect();
+    fn agrees<R: Decodable + Encodable + Message>(key: ApiKey) {
+        let versions: Vec<i16> =
+            (0..=R::VERSIONS.max).filter(|version| schema(key as i16, *version).is_some()).collect();
         assert!(!versions.is_empty());
         for version in versions {
             let (schema, mut body) = (schema(key as i16, version).unwrap(), BytesMut::new());
@@ -149,5 +154,17 @@ mod tests {
         agrees::<m::DescribeUserScramCredentialsResponse>(ApiKey::DescribeUserScramCredentials);
         agrees::<m::ListTransactionsResponse>(ApiKey::ListTransactions);
         agrees::<m::DescribeTransactionsResponse>(ApiKey::DescribeTransactions);
+        agrees::<m::DescribeShareGroupOffsetsResponse>(ApiKey::DescribeShareGroupOffsets);
+    }
+
+    #[test]
+    fn the_share_lag_is_read_from_the_version_that_has_it() {
+        for (version, lag) in [(0, None), (1, Some(1))] {
+            let mut body = BytesMut::new();
+            sample(SHARE_OFFSETS, (version, true), &mut body);
+            let read = |bytes| crate::client::share::lags(bytes, version);
+            assert_eq!(read(&body[..]), Some((1, vec![("\u{1}".to_owned(), 1, 1, lag)])));
+            assert_eq!(read(&body[..body.len() / 2]), None);
+        }
     }
 }

@@ -8,11 +8,13 @@ mod family;
 mod groups;
 mod link;
 pub(crate) mod process;
+mod queues;
 mod retention;
 mod sessions;
 mod storage;
 
 pub(super) use groups::lag;
+pub(super) use queues::share_lag;
 pub(super) use storage::bytes_by_topic;
 
 use std::path::PathBuf;
@@ -117,6 +119,7 @@ fn render_all(state: &AdminState) -> String {
         if status.leader == Some(status.node_id) {
             let detailed = groups::detailed(&machine, groups::SERIES_MAX);
             pages.push(groups::page(&machine, &rooms.log.group_counts(), detailed));
+            pages.push(queues::page(&rooms.log, &machine));
         }
         pages.push(link::page(&machine, rooms.log.now().wall_ms));
         sessions::record(&rooms.reader);

@@ -1,7 +1,7 @@
-//! One group: its members, and its committed offset, lag and owner in each partition.
+//! One group: its members and settings, and its committed offset, lag and owner in each partition.
 //!
 //! All of it comes from the replicated state, so every node can answer, even without a leader. Below feature level 1
-//! members are not replicated, and `members` and `state` are null.
+//! members are not replicated, and `members` and `state` are null. For share groups, see `share_group`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::names::short;
-use super::{Named, Params, Reply, list, params, read_blocking};
+use super::{Named, Params, Reply, list, params, read_blocking, share_group};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
 use crate::admin::metrics::lag;
@@ -28,20 +28,28 @@ pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>)
     let Query(Named { name, skip }) = params(query)?;
     let read = read_blocking(state, move |modules| {
         let machine = modules.log.read(Clone::clone);
-        match find(&machine, &name) {
-            Some(id) => (StatusCode::OK, Json(describe(&machine, id, skip))),
-            None => refused(StatusCode::NOT_FOUND, "there is no group of this name"),
-        }
+        let Some(id) = find(&machine, &name) else {
+            return refused(StatusCode::NOT_FOUND, "there is no group of this name");
+        };
+        let shared = share_group::describe(&modules.log, &machine, id, skip);
+        let mut answer = shared.unwrap_or_else(|| describe(&machine, id, skip));
+        let settings = machine.share_groups().entry(id).map(|it| it.configs.clone()).unwrap_or_default();
+        answer["settings"] = list(settings, 0, |(name, value)| json!({ "name": name, "value": short(&value) }));
+        (StatusCode::OK, Json(answer))
     });
     Ok(read.await)
 }
 
 /// Returns the id of the group with this full or shortened name.
 fn find<'a>(machine: &'a Machine, name: &'a str) -> Option<&'a str> {
-    if machine.groups().get(name).is_some() || machine.group_offsets().group(name).is_some() {
+    let shared = machine.share_groups();
+    if shared.get(name).is_some()
+        || machine.groups().get(name).is_some()
+        || machine.group_offsets().group(name).is_some()
+    {
         return Some(name);
     }
-    let with_members = machine.groups().iter().map(|(id, _)| &**id);
+    let with_members = machine.groups().iter().map(|(id, _)| &**id).chain(shared.iter().map(|(id, _)| &**id));
     with_members.chain(machine.group_offsets().iter().map(|(id, _)| id)).find(|id| short(id) == name)
 }
 

@@ -13,9 +13,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::names::{Search, short};
-use super::{Params, Reply, Schemas, list, params, read_blocking, subjects};
+use super::{Params, Reply, Schemas, list, params, read_blocking, share_group, subjects};
 use crate::admin::cluster::starting;
-use crate::admin::metrics::{bytes_by_topic, lag};
+use crate::admin::metrics::{bytes_by_topic, lag, share_lag};
 use crate::admin::{AdminState, Modules};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Log;
@@ -70,7 +70,8 @@ pub(super) async fn lists(state: AdminState, selection: Selection) -> Reply {
     read_blocking(state, move |modules| {
         let machine = modules.log.read(Clone::clone);
         let topics = topics(&machine, &bytes_by_topic(&modules.reader), &selection);
-        let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), &selection);
+        let sharing = |id: &str| share_group::member_count(&modules.log, &machine, id);
+        let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), sharing, &selection);
         let mut body = json!({ "topics": topics, "groups": groups, "transactions": transactions });
         body["writers"] = writers(&modules.log, &selection);
         if let Some(view) = &selection.registry {
@@ -100,15 +101,25 @@ fn member_counts(log: &Log, machine: &Machine) -> Option<BTreeMap<Arc<str>, usiz
     (machine.feature_level() >= FeatureLevel::RESTARTS).then(replicated)
 }
 
-fn groups(machine: &Machine, members: Option<&BTreeMap<Arc<str>, usize>>, selection: &Selection) -> Value {
+fn groups(
+    machine: &Machine,
+    members: Option<&BTreeMap<Arc<str>, usize>>,
+    share_members: impl Fn(&str) -> Option<usize>,
+    selection: &Selection,
+) -> Value {
     let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect_tree();
     for (group, state) in machine.group_offsets().iter() {
         let lag = state.offsets.iter().filter_map(|(of, committed)| lag(machine, *of, committed.offset));
         *lags.entry(group).or_default() += lag.sum::<i64>();
     }
+    lags.extend(machine.share_groups().iter().map(|(id, group)| (&**id, share_lag(machine, group) as i64)));
     let mut rows: Vec<_> = lags.into_iter().filter(|(group, _)| selection.search.matches(group)).collect();
     rows.sort_by_key(|(_, lag)| Reverse(*lag));
     list(rows, 0, |(group, lag)| {
+        if machine.share_groups().get(group).is_some() {
+            let members = share_members(group);
+            return json!({ "group": selection.name(group), "type": "share", "members": members, "lag": lag });
+        }
         let members = members.map(|members| members.get(group).copied().unwrap_or(0));
         json!({ "group": selection.name(group), "members": members, "lag": lag })
     })
@@ -165,11 +176,11 @@ mod tests {
         let write = OffsetWrite { of, offset: Offset(0), leader_epoch: -1, metadata: String::new() };
         let commit = Command::OffsetCommit(GroupOffsets { group: "idle".into(), offsets: vec![write] });
         machine.apply(LogIndex(2), Term(1), &Entry { now_ms: 0, command: commit });
-        let shown = groups(&machine, Some(&[("busy".into(), 3)].into()), &all);
+        let shown = groups(&machine, Some(&[("busy".into(), 3)].into()), |_| None, &all);
         let expected =
             [json!({ "group": "busy", "members": 3, "lag": 0 }), json!({ "group": "idle", "members": 0, "lag": 0 })];
         assert_eq!(shown["rows"], json!(expected), "also those that never committed");
-        let shown = groups(&machine, None, &all);
+        let shown = groups(&machine, None, |_| None, &all);
         assert_eq!(shown["rows"], json!([{ "group": "idle", "members": null, "lag": 0 }]), "the members are unknown");
     }
 }

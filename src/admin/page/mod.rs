@@ -6,7 +6,7 @@
 //! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects, open transactions and writers with that text |
 //! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
-//! | `/v1/overview/group?name=NAME&skip=N` | a group's members, and its lag in each partition |
+//! | `/v1/overview/group?name=NAME&skip=N` | a group's members and settings, and its lag in each partition |
 //! | `/v1/overview/subject?name=NAME&skip=N` | a subject's versions in the schema registry |
 //! | `/v1/overview/entries?q=TEXT&before=INDEX` | the latest entries of the Raft log |
 //!
@@ -17,6 +17,7 @@ mod entries;
 mod group;
 mod lists;
 mod names;
+mod share_group;
 mod subjects;
 mod topic;
 

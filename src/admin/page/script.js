@@ -34,6 +34,7 @@ const name = text => text === '' ? quiet('(empty)') : element('bdi', {}, escaped
 const link = (params, ...children) => element('a', { href: `#${new URLSearchParams(params)}` }, children);
 const topicLink = topic => topic == null ? quiet('(deleted topic)') : link({ view: 'topic', name: topic }, name(topic));
 const groupLink = group => link({ view: 'group', name: group }, name(group));
+const groupCell = one => [groupLink(one.group), one.type === 'share' ? quiet(' (share group)') : null];
 const joined = (parts, separator) => parts.flatMap((part, at) => at ? [separator, part] : [part]);
 
 // A column is its title, a function for its cell, and a class or a function for one.
@@ -159,7 +160,7 @@ const overview = ({ topics, groups, subjects, transactions, writers }) => [
     ['size', one => size(one.bytes), 'number'],
   ], quiet('The largest. Search to find others.')),
   table('Groups', groups, [
-    ['group', one => groupLink(one.group), 'text'],
+    ['group', groupCell, 'text'],
     ['members', one => count(one.members), 'number'],
     ['lag', one => count(one.lag), 'number'],
   ], quiet('Those with the most lag. Search to find others.')),
@@ -204,7 +205,7 @@ const topic = (seen, params) => [
     ['source', one => one.is_set ? 'topic' : quiet('default')],
   ]),
   table('Groups', seen.groups, [
-    ['group', one => groupLink(one.group), 'text'],
+    ['group', groupCell, 'text'],
     ['lag', one => count(one.lag), 'number'],
   ], quiet('Those with the most lag.')),
   table('Partitions', seen.partitions, [
@@ -216,15 +217,48 @@ const topic = (seen, params) => [
   ], pager(seen.partitions, params)),
 ];
 
-const group = (seen, params) => [
+const groupMembers = members => table('Members', members, [
+  ['member', one => [name(one.member_id), one.instance_id == null ? null : [' as ', name(one.instance_id)]], 'text'],
+  ['client id', one => name(one.client_id), 'text'],
+  ['host', one => one.host.replace(/^\//, '')],
+  ['partitions', one => count(one.partitions), 'number'],
+]);
+
+const groupSettings = settings => !settings?.count ? null : table('Settings', settings, [
+  ['setting', one => name(one.name), 'text'],
+  ['value', settingValue, 'text'],
+]);
+
+const shareGroup = (seen, params) => [
+  element('h2', {}, 'Share group ', name(seen.group)),
+  element('p', {}, `${seen.state ? `${seen.state}. ` : ''}Lag: ${counted(seen.lag, 'record')}.`),
+  seen.letters_wait && element('p', { className: seen.owed_letters ? 'bad' : 'warn' },
+    `Dead letters cannot be written: ${seen.letters_wait}. The group owes ${count(seen.owed_letters)}.`),
+  seen.members ? groupMembers(seen.members) : note("Only the leader's page shows members and locks."),
+  table('Queues', seen.partitions, [
+    ['topic', one => topicLink(one.topic), 'text'],
+    ['partition', one => one.partition, 'number'],
+    ['lag', one => count(one.lag), 'number'],
+    ['start', one => count(one.start_offset), 'number'],
+    ['high watermark', one => count(one.high_watermark), 'number'],
+    ['locked', one => count(one.locked), 'number'],
+    ['backing off', one => count(one.backing_off), 'number'],
+    ['owed letters', one => count(one.owed_letters), 'number'],
+  ], pager(seen.partitions, params)),
+  element('section', {}, element('h3', {}, 'Records so far'), grid([
+    ['accepted', one => count(one.accepted), 'number'],
+    ['rejected', one => count(one.rejected), 'number'],
+    ['out of attempts', one => count(one.exhausted), 'number'],
+    ['retries', one => count(one.failed), 'number'],
+    ['dead letters', one => count(one.letters), 'number'],
+    ['lost', one => count(one.lost), 'number'],
+  ], [seen.totals])),
+];
+
+const consumerGroup = (seen, params) => [
   element('h2', {}, 'Group ', name(seen.group)),
   element('p', {}, `${seen.state ? `${seen.state}. ` : ''}Lag: ${counted(seen.lag, 'record')}.`),
-  seen.members ? table('Members', seen.members, [
-    ['member', one => [name(one.member_id), one.instance_id == null ? null : [' as ', name(one.instance_id)]], 'text'],
-    ['client id', one => name(one.client_id), 'text'],
-    ['host', one => one.host.replace(/^\//, '')],
-    ['partitions', one => count(one.partitions), 'number'],
-  ]) : note('Members are shown once the cluster has reached feature level 1.'),
+  seen.members ? groupMembers(seen.members) : note('Members are shown once the cluster has reached feature level 1.'),
   table('Partitions', seen.partitions, [
     ['topic', one => topicLink(one.topic), 'text'],
     ['partition', one => one.partition, 'number'],
@@ -235,6 +269,9 @@ const group = (seen, params) => [
     ['member', one => one.member_id == null ? quiet('none') : name(one.member_id), 'text'],
   ], pager(seen.partitions, params)),
 ];
+
+const group = (seen, params) =>
+  [(seen.type === 'share' ? shareGroup : consumerGroup)(seen, params), groupSettings(seen.settings)];
 
 const subject = (seen, params) => [
   element('h2', {}, 'Subject ', name(seen.subject)),
@@ -266,7 +303,7 @@ const contents = entry => {
       element('b', {}, name(entry.transactional_id)), steps ? quiet(` with ${counted(steps, 'earlier step')}`) : null,
     ]],
     ...showsAllTopics ? [] : inline(entry.topics, topicLink),
-    ...inline(entry.names, entry.kind === 'group_members' ? groupLink : name),
+    ...inline(entry.names, /^(group_members|share_|dead_letters|atomic_write)/.test(entry.kind) ? groupLink : name),
     ...lines(partitions, one => [place(one), `: ${counted(one.records, 'record')}${offsetRange(one)}`]),
     ...missing ? [quiet(`The records of ${counted(missing, 'step')} are too far back to be counted.`)] : [],
     ...lines(offsets, one => ['group ', groupLink(one.group), ' commits ', place(one), ` at ${count(one.offset)}`]),

@@ -1,4 +1,4 @@
-//! One topic: its partitions, its settings, and the groups that have committed offsets in it.
+//! One topic: its partitions, its settings, and the groups that have committed offsets or queues in it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -82,7 +82,14 @@ fn groups(machine: &Machine, topic: &Topic) -> Value {
         let lags = offsets.filter_map(|(of, committed)| lag(machine, *of, committed.offset));
         Some((group, lags.reduce(|sum, lag| sum + lag)?))
     });
-    let mut rows: Vec<_> = lags.collect();
+    let share_lags = machine.share_groups().iter().filter_map(|(id, group)| {
+        let lags = group.queues.range(at(0)..=at(PartitionId::MAX)).map(|(of, queue)| machine.share_lag(*of, queue));
+        Some((&**id, lags.reduce(|sum, lag| sum + lag)? as i64))
+    });
+    let mut rows: Vec<_> = lags.chain(share_lags).collect();
     rows.sort_by_key(|(_, lag)| Reverse(*lag));
-    list(rows, 0, |(group, lag)| json!({ "group": short(group), "lag": lag }))
+    list(rows, 0, |(group, lag)| match machine.share_groups().get(group) {
+        Some(_) => json!({ "group": short(group), "type": "share", "lag": lag }),
+        None => json!({ "group": short(group), "lag": lag }),
+    })
 }

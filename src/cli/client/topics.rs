@@ -1,4 +1,4 @@
-//! The requests that create, delete, grow and configure a topic.
+//! The requests that create, delete, grow and configure a topic. A group's settings use the same ones.
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,8 +15,9 @@ use super::{Client, Outcome, text, topic_name};
 
 /// How long the cluster may take for a change.
 const CHANGE_WITHIN_MS: i32 = 30_000;
-/// Kafka's `ConfigResource.Type.TOPIC`.
+/// Kafka's `ConfigResource.Type`.
 const TOPIC: i8 = 2;
+pub(in crate::cli) const GROUP: i8 = 32;
 /// Kafka's `AlterConfigOp.OpType`.
 pub(in crate::cli) const SET: i8 = 0;
 pub(in crate::cli) const DELETE: i8 = 1;
@@ -93,11 +94,20 @@ pub(in crate::cli) fn alter(
     name: &str,
     changes: &[(i8, &str, Option<&str>)],
 ) -> Result<Outcome, String> {
+    alter_resource(client, (TOPIC, name), changes)
+}
+
+/// Does the same for a resource of any type.
+pub(in crate::cli) fn alter_resource(
+    client: &mut Client,
+    (kind, name): (i8, &str),
+    changes: &[(i8, &str, Option<&str>)],
+) -> Result<Outcome, String> {
     let changes = changes.iter().map(|(operation, name, value)| {
         AlterableConfig::default().with_name(text(name)).with_config_operation(*operation).with_value(value.map(text))
     });
     let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configs(changes.collect());
     let response = client.request(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1)?;
@@ -107,8 +117,16 @@ pub(in crate::cli) fn alter(
 
 /// Returns all settings of a topic.
 pub(in crate::cli) fn settings(client: &mut Client, name: &str) -> Result<Vec<DescribeConfigsResourceResult>, String> {
+    resource_settings(client, (TOPIC, name))
+}
+
+/// Does the same for a resource of any type.
+pub(in crate::cli) fn resource_settings(
+    client: &mut Client,
+    (kind, name): (i8, &str),
+) -> Result<Vec<DescribeConfigsResourceResult>, String> {
     let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
+        .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configuration_keys(None);
     let response = client.request(&DescribeConfigsRequest::default().with_resources(vec![resource]), 4)?;

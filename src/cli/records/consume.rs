@@ -9,11 +9,13 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::format::{Format, print};
 use super::position::{Position, Range};
+use super::printer::{Printer, Render};
+use super::share;
 use crate::cli::client::{Client, End, LATEST, RETRY_AFTER, check, is_transient, offsets, topic_name};
 use crate::cli::group::{self, Committed};
 use crate::cli::output::{Output, distinct, warn};
 use crate::types::records::aborted::AbortedTransaction;
-use crate::types::records::reader::{RECORD_BYTES_MAX, Record, read_from};
+use crate::types::records::reader::{RECORD_BYTES_MAX, read_from};
 
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;
@@ -56,6 +58,10 @@ pub struct ConsumeArgs {
     /// group must have no members, because the command does not join it.
     #[arg(long, short)]
     group: Option<String>,
+    /// Joins this share group, and accepts each record after printing it. The group's settings say where it begins
+    /// (by default at the end), and whether it reads only committed records.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "offset"])]
+    share: Option<String>,
 }
 
 impl ConsumeArgs {
@@ -101,19 +107,21 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Output, St
     consume_with(at, args, &mut |record, number, out| format.write(record, number, out))
 }
 
-/// Appends the text of a record, which has this number in the output, counted from 1.
-pub type Render<'a> = dyn FnMut(&Record<'_>, u64, &mut Vec<u8>) + 'a;
-
 /// Prints what `render` makes of each record.
 pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Result<Output, String> {
     if let Some(name) = args.names.iter().find(|name| name.contains('%')) {
         return Err(format!("{name} is no topic name; a format follows --format or -F, because -f is --follow"));
     }
+    let mut printer = Printer { render, count: 0, count_max: args.count.unwrap_or(u64::MAX), is_open: true };
+    if let Some(group) = &args.share {
+        let wanted =
+            share::Wanted { at, group, topics: &args.names, partitions: &args.partition, follows: args.follow };
+        return share::consume(&wanted, &mut printer).map(|()| Output::Nothing);
+    }
     let range = args.range()?;
     let mut client = Client::leader(at)?;
     let mut unreadable = Vec::new();
     let mut cursors = cursors(&mut client, args, range, &mut unreadable)?;
-    let mut printer = Printer { render, count: 0, count_max: args.count.unwrap_or(u64::MAX), is_open: true };
     // With --follow the command would never end, so an unreadable partition ends it.
     while printer.wants_more() && (unreadable.is_empty() || !args.follow) {
         cursors.retain(|_, cursor| cursor.next < cursor.end);
@@ -131,7 +139,8 @@ pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Re
                     continue;
                 }
                 let (before, mut out) = (cursor.next, Vec::new());
-                let read = check(data.error_code, None).and_then(|()| printer.read(&place, cursor, data, &mut out));
+                let read =
+                    check(data.error_code, None).and_then(|()| cursor.read(&place, &mut printer, data, &mut out));
                 printer.is_open &= out.is_empty() || print(&out)?;
                 if let Err(error) = read {
                     unreadable.push(format!("{}-{} from offset {}: {error}", place.0, place.1, cursor.next));
@@ -226,43 +235,30 @@ fn fetch_request(cursors: &Cursors) -> FetchRequest {
         .with_topics(topics.into_iter().map(topic).collect())
 }
 
-struct Printer<'a, 'b> {
-    render: &'a mut Render<'b>,
-    count: u64,
-    count_max: u64,
-    /// Whether standard output still has a reader.
-    is_open: bool,
-}
-
-impl Printer<'_, '_> {
-    fn wants_more(&self) -> bool {
-        self.is_open && self.count < self.count_max
-    }
-
-    /// Renders the wanted records of one partition's fetch, and moves its cursor past them.
+impl Cursor {
+    /// Renders the wanted records of one partition's fetch, and moves past them.
     fn read(
         &mut self,
         place: &(String, i32),
-        cursor: &mut Cursor,
+        printer: &mut Printer<'_, '_>,
         data: &PartitionData,
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
-        let (end, mut is_at_end) = (cursor.end, false);
+        let (end, mut is_at_end) = (self.end, false);
         let aborted = data.aborted_transactions.iter().flatten();
         let aborted =
             aborted.map(|it| AbortedTransaction { producer_id: it.producer_id.0, first_offset: it.first_offset });
         let (records, aborted) = (data.records.clone().unwrap_or_default(), &mut aborted.collect());
-        let read = read_from((&place.0, place.1), records, aborted, &mut cursor.next, RECORD_BYTES_MAX, |record| {
+        let read = read_from((&place.0, place.1), records, aborted, &mut self.next, RECORD_BYTES_MAX, |record| {
             is_at_end = record.offset >= end;
-            let is_wanted = self.wants_more() && !is_at_end;
+            let is_wanted = printer.wants_more() && !is_at_end;
             if is_wanted {
-                self.count += 1;
-                (self.render)(record, self.count, out);
+                printer.add(record, out);
             }
             is_wanted
         });
-        cursor.next = if is_at_end { end } else { cursor.next.min(end) };
+        self.next = if is_at_end { end } else { self.next.min(end) };
         // Damage behind the last wanted record is no error.
-        if self.wants_more() && cursor.next < end { read } else { Ok(()) }
+        if printer.wants_more() && self.next < end { read } else { Ok(()) }
     }
 }

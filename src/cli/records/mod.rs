@@ -4,8 +4,10 @@ pub(super) mod consume;
 pub(super) mod format;
 mod input;
 pub(super) mod position;
+mod printer;
 pub(super) mod produce;
 mod sender;
+mod share;
 
 /// Returns the wall clock in milliseconds since 1970.
 pub(super) fn now_ms() -> i64 {

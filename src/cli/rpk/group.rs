@@ -14,7 +14,7 @@ use super::offsets::{Delete, Seek};
 use super::print::{Format, Reply, plain, statuses, table};
 use super::{Flags, matching};
 use crate::cli::client::{Client, EARLIEST, offsets, text};
-use crate::cli::group;
+use crate::cli::group::{self, share};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -132,17 +132,30 @@ fn assignment(mut bytes: Bytes) -> Option<ConsumerProtocolAssignment> {
 
 fn describe(client: &mut Client, name: &str, args: &Describe) -> Result<String, String> {
     const HEAD: &str = "TOPIC PARTITION CURRENT-OFFSET LOG-START-OFFSET LOG-END-OFFSET LAG MEMBER-ID CLIENT-ID HOST";
-    let (partitions, members) = (group::partition_rows(client, name)?, members(client, name)?);
+    let shared = share::find(client, name)?;
+    let (partitions, members, current) = match &shared {
+        // No member of a share group owns a partition.
+        Some(found) => {
+            let (state, balancer) = (found.group_state.to_string(), "share".to_owned());
+            (
+                share::rows(client, found)?,
+                Members { state, balancer, count: found.members.len(), ..Members::default() },
+                "start",
+            )
+        }
+        None => (group::partition_rows(client, name)?, members(client, name)?, "committed"),
+    };
     let (mut rows, mut total_lag) = (Vec::new(), 0);
     for of in &partitions {
         let index = of["partition"].as_i64().and_then(|index| i32::try_from(index).ok()).unwrap_or_default();
         let place = (plain(&of["topic"]), index);
         let start = offsets(client, &place.0, &[index], EARLIEST)?.remove(0).ok();
         // Without a committed offset, the whole partition is still to be read.
-        let lag = of["lag"].as_i64().or(of["log_end"].as_i64().zip(start).map(|(end, start)| end - start));
+        let whole = of["log_end"].as_i64().zip(start).map(|(end, start)| end - start);
+        let lag = of["lag"].as_i64().or(whole.filter(|_| shared.is_none()));
         total_lag += lag.unwrap_or_default();
         let [member, client_id, host] = members.by_partition.get(&place).cloned().unwrap_or_default();
-        rows.push(json!([place.0, index, of["committed"], start, of["log_end"], lag, member, client_id, host]));
+        rows.push(json!([place.0, index, of[current], start, of["log_end"], lag, member, client_id, host]));
     }
     let summary = [
         json!(["GROUP", name]),

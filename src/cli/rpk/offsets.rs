@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::print::{Reply, check, plain, table};
 use super::{NOT_DELETED, confirm, records, yaml};
 use crate::cli::client::{Client, EARLIEST, offsets, text, topic_name};
-use crate::cli::group::{self, Committed, ResetArgs};
+use crate::cli::group::{self, Committed, ResetArgs, share};
 use crate::cli::records::position::Position;
 use crate::config::file;
 
@@ -121,25 +121,34 @@ impl Seek {
     pub fn run(self, client: &mut Client) -> Result<String, String> {
         const HEAD: &str = "TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET";
         let Self { group, topics, allow_new_topics: create, .. } = self;
-        let before = group::committed(client, &group)?;
+        let before = group::positions(client, &group)?;
         if let Some(to) = self.to {
             let is_new = |topic: &&String| before.keys().all(|(known, _)| known != *topic);
             if let Some(new) = topics.iter().find(is_new).filter(|_| !create) {
                 return Err(format!("group {group} has no offsets in {new}; --allow-new-topics adds them"));
             }
             let all_topics = topics.is_empty();
-            let args = ResetArgs { group, topic: topics, all_topics, partition: Vec::new(), to, create, execute: true };
+            let args = ResetArgs {
+                group,
+                topic: topics,
+                all_topics,
+                partition: Vec::new(),
+                to,
+                create,
+                share: false,
+                execute: true,
+            };
             let row =
                 |of: Value| json!([of["topic"], of["partition"], of["before"].as_i64().unwrap_or(-1), of["after"]]);
             return Ok(table(HEAD, group::reset(client, &args)?.into_iter().map(row)));
         }
         let mut after = match self.to_file {
             Some(path) => read(&path, &WITH_OFFSET)?,
-            None => group::committed(client, &self.to_group.unwrap_or_default())?,
+            None => group::positions(client, &self.to_group.unwrap_or_default())?,
         };
         after.retain(|(topic, _), _| topics.is_empty() || topics.contains(topic));
         after.first_key_value().ok_or("that group or file has no offsets for these topics")?;
-        group::commit(client, &group, &after)?;
+        group::seek(client, &group, &after)?;
         Ok(table(HEAD, after.iter().map(|(of, offset)| json!([of.0, of.1, before.get(of).unwrap_or(&-1), offset]))))
     }
 }
@@ -152,6 +161,11 @@ impl Delete {
             let only = only.into_iter().flat_map(|list| list.split(',')).map(|it| it.trim().parse());
             let only: Vec<i32> = only.collect::<Result<_, _>>().map_err(|_| format!("{typed}: expected TOPIC:N,…"))?;
             all.extend(client.partitions(name, &only)?.into_iter().map(|at| ((name.to_owned(), at), 0)));
+        }
+        if share::find(client, &self.group)?.is_some() {
+            all.values_mut().for_each(|start| *start = -1);
+            share::set_starts(client, &self.group, &all)?;
+            return Ok(table("", all.keys().map(|of| json!([of.0, of.1, "OK"]))).into());
         }
         let (mut rows, mut code) = (Vec::new(), 0);
         for own in Vec::from_iter(all.keys()).chunk_by(|one, next| one.0 == next.0) {

@@ -1,4 +1,7 @@
-//! `katomic group`: lists, describes and deletes groups, and resets their offsets.
+//! `katomic group`: lists, describes, configures and deletes groups, and resets their offsets.
+
+mod config;
+pub(super) mod share;
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -33,14 +36,17 @@ pub struct GroupArgs {
 enum GroupCommand {
     /// Shows all groups.
     List,
-    /// Shows the committed offsets, lag and partition assignments of groups.
+    /// Shows the committed offsets, lag and partition assignments of groups; of share groups also locks and owed letters.
     Describe {
         /// The groups.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
     },
-    /// Resets the committed offsets of a group. The group must have no members.
+    /// Resets the committed offsets of a group, or the start offsets of a share group. It must have no members.
     Reset(ResetArgs),
+    /// Shows the settings of a group, and changes them.
+    #[command(visible_alias = "configs", alias = "alter-config")]
+    Config(config::ConfigArgs),
     /// Deletes empty groups and their committed offsets.
     Delete {
         /// The groups.
@@ -70,6 +76,9 @@ pub(super) struct ResetArgs {
     /// Creates the group if it does not exist.
     #[arg(long)]
     pub create: bool,
+    /// Creates it as a share group.
+    #[arg(long, requires = "create")]
+    pub share: bool,
     /// Commits the new offsets. Without this flag, the command only prints them.
     #[arg(long)]
     pub execute: bool,
@@ -83,6 +92,7 @@ pub fn run(args: &GroupArgs) -> ExitCode {
         GroupCommand::Reset(args) => {
             Ok(Output::Rows(&["topic", "partition", "before", "after", "done"], reset(&mut client, args)?))
         }
+        GroupCommand::Config(args) => args.run(&mut client),
         GroupCommand::Delete { groups } => summary(distinct(groups).map(|group| {
             delete_one(&mut client, group)?.check(group)?;
             Ok(format!("group {group} is deleted"))
@@ -119,6 +129,21 @@ pub(super) fn committed(client: &mut Client, group: &str) -> Result<Committed, S
         }
     }
     Ok(found)
+}
+
+/// Fetches those, or the start offsets of a share group.
+pub(super) fn positions(client: &mut Client, group: &str) -> Result<Committed, String> {
+    if share::find(client, group)?.is_some() {
+        Ok(share::queues(client, group)?.starts)
+    } else {
+        committed(client, group)
+    }
+}
+
+/// Changes what [`positions`] returns.
+pub(super) fn seek(client: &mut Client, group: &str, offsets: &Committed) -> Result<(), String> {
+    let change = if share::find(client, group)?.is_some() { share::set_starts } else { commit };
+    change(client, group, offsets)
 }
 
 /// The group's state, and the member assigned to each partition.
@@ -165,11 +190,18 @@ fn no_such_group(group: &str) -> String {
 
 fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     const COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "log_end", "lag", "reader", "state"];
-    let mut rows = Vec::new();
+    // Each kind of group has its own table.
+    let mut tables: BTreeMap<&'static [&'static str], Vec<Value>> = BTreeMap::new();
     for group in distinct(groups) {
-        rows.extend(partition_rows(client, group)?);
+        let (columns, rows) = match share::find(client, group)? {
+            Some(found) => (share::COLUMNS, share::rows(client, &found)?),
+            None => (COLUMNS, partition_rows(client, group)?),
+        };
+        tables.entry(if groups.len() > 1 { columns } else { &columns[1..] }).or_default().extend(rows);
     }
-    Ok(Output::Rows(if groups.len() > 1 { COLUMNS } else { &COLUMNS[1..] }, rows))
+    let all: Value = tables.values().flatten().cloned().collect();
+    let texts: Vec<_> = tables.into_iter().map(|(columns, rows)| Output::Rows(columns, rows).render(false)).collect();
+    Ok(Output::Document(texts.join("\n"), all))
 }
 
 /// Returns a row for each partition that a group reads or has an offset in.
@@ -200,8 +232,11 @@ pub(super) fn partition_rows(client: &mut Client, group: &str) -> Result<Vec<Val
     Ok(rows)
 }
 
-/// Fails if the group has members, whose offsets cannot be committed from outside.
+/// Fails if the group has members or is a share group, so that no offsets can be committed from outside.
 pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(), String> {
+    if share::find(client, group)?.is_some() {
+        return Err(format!("{group} is a share group; read it with `katomic topic consume --share`"));
+    }
     match readers(client, group)?.0.as_str() {
         "Dead" | "Empty" => Ok(()),
         state => Err(format!("group {group} has members (it is {state}); stop them first")),
@@ -211,9 +246,10 @@ pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(
 /// Finds the new offsets of a group, and commits them if the arguments say so. Returns a row for each partition.
 pub(super) fn reset(client: &mut Client, args: &ResetArgs) -> Result<Vec<Value>, String> {
     let group = &args.group;
-    let before = committed(client, group)?;
-    if !args.create && before.is_empty() && readers(client, group)?.0 == "Dead" {
-        return Err(format!("{}, and --create makes a new one", no_such_group(group)));
+    let is_share = args.share || share::find(client, group)?.is_some();
+    let before = if is_share { share::queues(client, group)?.starts } else { committed(client, group)? };
+    if !args.create && !is_share && before.is_empty() && readers(client, group)?.0 == "Dead" {
+        return Err(format!("{}, and --create makes a new one (with --share, a share group)", no_such_group(group)));
     }
     let topics =
         if args.all_topics { before.keys().map(|place| place.0.clone()).collect() } else { args.topic.clone() };
@@ -233,7 +269,9 @@ pub(super) fn reset(client: &mut Client, args: &ResetArgs) -> Result<Vec<Value>,
             after.insert((topic.clone(), *partition), there);
         }
     }
-    if args.execute {
+    if args.execute && is_share {
+        share::set_starts(client, group, &after)?;
+    } else if args.execute {
         commit(client, group, &after)?;
     }
     let rows = after.iter().map(|(place, offset)| {
@@ -273,8 +311,10 @@ pub(super) fn commit(client: &mut Client, group: &str, offsets: &Committed) -> R
 /// Deletes a group.
 pub(super) fn delete_one(client: &mut Client, group: &str) -> Result<Outcome, String> {
     let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(group))]);
-    let response = client.request(&request, 2)?;
-    Ok(Outcome::new(response.results.first().ok_or("the answer names no group")?.error_code, None))
+    share::once_rejoined(client, group, |client| {
+        let response = client.request(&request, 2)?;
+        Ok(Outcome::new(response.results.first().ok_or("the answer names no group")?.error_code, None))
+    })
 }
 
 #[cfg(test)]
