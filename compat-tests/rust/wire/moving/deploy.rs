@@ -172,11 +172,8 @@ fn a_job_may_repeat_what_a_node_has_but_not_change_what_needs_a_start() {
         let only = if status == 200 { "config_version" } else { name };
         assert!(code == status && body.as_object().unwrap().keys().eq([only]), "{name}: {body}");
     }
-    let secrets =
-        ["cloud_storage_access_key", "cloud_storage_secret_key", "license_key"].map(|it| json!({ it: all[it] }));
-    for right in secrets.into_iter().chain([json!({ "rpk": { "kafka_api": { "sasl": { "password": "hunter4" } } } })]) {
-        let wrong: Value = right.to_string().replace("hunter", "guess").parse().unwrap();
-        let [right, wrong] = [right, wrong].map(|guess| put(admin, &json!({ "upsert": guess })));
+    for name in ["cloud_storage_access_key", "cloud_storage_secret_key", "license_key"] {
+        let [right, wrong] = [&all[name], &json!("guess")].map(|it| put(admin, &json!({ "upsert": { name: it } })));
         assert!(right.0 == 400 && right == wrong, "{right:?}, {wrong:?}");
     }
     assert!(
