@@ -7,10 +7,11 @@ from harness.plugin import stage
 from pytest import mark
 
 pytestmark = [mark.gate, mark.profile("debug")]
+LINT, CARGO = mark.xdist_group("lint"), mark.xdist_group("cargo")
 SOURCES = [
-    stage("linters", "scripts/lint.sh --no-floor", marks=[mark.budget(180), mark.needs("shellcheck", "go")]),
-    stage("sources", "scripts/check.sh fmt deny mutants", marks=[mark.budget(60), mark.needs("cargo-deny")]),
-    stage("clippy", "scripts/check.sh clippy clippy-simulation", marks=[mark.budget(420)]),
+    stage("linters", "scripts/lint.sh --no-floor", marks=[LINT, mark.budget(420), mark.needs("shellcheck", "go")]),
+    stage("sources", "scripts/check.sh fmt deny mutants", marks=[LINT, mark.budget(60), mark.needs("cargo-deny")]),
+    stage("clippy", "scripts/check.sh clippy clippy-simulation", marks=[CARGO, mark.budget(660)]),
 ]
 
 
@@ -22,6 +23,7 @@ def test_sources(line):
 
 @mark.stage("build")
 @mark.build
+@CARGO
 @mark.budget(660)
 def test_debug_build(binary):
     shell("", binary, "--version")
@@ -29,16 +31,18 @@ def test_debug_build(binary):
 
 @mark.stage("tests", only=("", "testing:: public_paths"))
 @mark.needs("jq", "openssl")
-@mark.budget(840)
-def test_the_readmes_test_command(size):
-    # Many tests wait for timeouts, so one thread more than cores keeps the machine busy.
-    threads = len(os.sched_getaffinity(0)) + 1
-    shell(f"cargo test --locked --lib --test wire -- --test-threads={threads} {size.only}")
+@mark.budget(1080)
+def test_the_readmes_test_command(size, capfd):
+    # Many tests wait for timeouts, so more threads than cores keep the machine busy.
+    threads = len(os.sched_getaffinity(0)) + 2
+    # Of a stage that runs beside others, only standard error can show progress.
+    with capfd.disabled():
+        shell(f"cargo test --locked --lib --test wire -- --test-threads={threads} {size.only} >&2")
 
 
 @mark.stage("clients-short", case=("", "txn_commit"))
 @mark.needs("java", "go")
-@mark.budget(150)
+@mark.budget(300)
 @mark.xdist_group("clients")
 def test_three_clients(binary, size):
     suites = "java/kafka-clients python/confluent-kafka go/franz-go"
@@ -54,7 +58,7 @@ def test_the_tutorial_with_its_python_client():
 
 @mark.stage("faults-short", seconds=(30, 10), seed=os.getenv("CRASH_SEED", "1"))
 @mark.needs("java")
-@mark.budget(120)
+@mark.budget(180)
 @mark.xdist_group("faults")
 def test_faults(binary, size):
     shell(f"scripts/faults.sh --seconds {size.seconds} --seed {size.seed} --patience 120", KATOMIC_BIN=binary)

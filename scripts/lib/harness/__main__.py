@@ -30,7 +30,7 @@ WHICH.add_argument("--list", action="store_true", help="print the tier, name and
 FLAGS.add_argument("--short", action="store_true", help="every stage at its smallest size")
 FLAGS.add_argument("--size", action="append", default=[], metavar="NAME=VALUE", help="change a size that --list shows")
 FLAGS.add_argument("-k", default="", metavar="WORDS", help="only the tests with these words in their names")
-FLAGS.add_argument("--jobs", type=int, help="stages at a time: 3 for --extended and --full --short, otherwise 1")
+FLAGS.add_argument("--jobs", type=int, help="stages at a time: 2 for the gate, 3 for --extended and --full --short")
 FLAGS.add_argument("--keep", action="store_true", help="keep the folders of the Python tests that pass, too")
 FLAGS.add_argument("--root", type=Path, default=ROOT, help=argparse.SUPPRESS)
 
@@ -64,9 +64,9 @@ def run_phases(common: list[str], stages: Stages, chosen: list[Stage], jobs: int
     began, building, codes = time.monotonic(), 0.0, []
     for phase in "build", "shared", "alone":
         tests = [item.nodeid for it in chosen if it.phase() == phase and not it.result for item in it.items]
-        beside = (
-            [f"-n{jobs}", "--dist=loadgroup", "--no-loadscope-reorder"] if phase == "shared" and jobs > 1 else ["-s"]
-        )
+        # The longer tiers' builds depend on their order.
+        shares = phase == "shared" or (phase == "build" and all(it.tier == "gate" for it in chosen))
+        beside = [f"-n{jobs}", "--dist=loadgroup", "--no-loadscope-reorder"] if shares and jobs > 1 else ["-s"]
         if tests and pytest.ExitCode.INTERRUPTED not in codes:
             codes.append(pytest.main([*common, "-v", *beside, *tests], [stages]))
         building = time.monotonic() - began if phase == "build" else building
@@ -96,7 +96,8 @@ def main() -> int:
         return 0
     stages.records.mkdir(parents=True, exist_ok=True)
     stages.resume()
-    jobs = options.jobs or (3 if options.extended or (options.full and options.short) else 1)
+    is_serial = options.only or (options.full and not options.short)
+    jobs = options.jobs or (1 if is_serial else 3 if resumes else 2)
     passed = run_phases(common, stages, chosen, jobs)
     if passed or not resumes:
         shutil.rmtree(stages.records)

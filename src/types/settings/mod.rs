@@ -348,8 +348,10 @@ pub(crate) fn inherited() -> impl Iterator<Item = (&'static str, &'static str)> 
     const NAMES: &str = "cleanup.policy compression. delete.retention.ms local.retention. max.compaction. \
                          message.timestamp. min. redpanda.remote.write redpanda.storage.mode segment.bytes \
                          segment.index.bytes segment.ms";
-    let is_inherited = |setting: &&Setting| NAMES.split_whitespace().any(|start| setting.name.starts_with(start));
-    TOPIC_SETTINGS.iter().filter(is_inherited).map(|of| (of.name, of.broker_name.unwrap_or("log.roll.ms")))
+    static FOUND: std::sync::LazyLock<Vec<&Setting>> = std::sync::LazyLock::new(|| {
+        TOPIC_SETTINGS.iter().filter(|of| NAMES.split(' ').any(|start| of.name.starts_with(start))).collect()
+    });
+    FOUND.iter().map(|of| (of.name, of.broker_name.unwrap_or("log.roll.ms")))
 }
 
 /// Validates one topic setting.
