@@ -790,6 +790,7 @@ def clients():
                 ("{{group}}", "bottomk(10, min by (group) (katomic_group_retention_min_ratio{@}) <= 1)"),
                 max=1,
             ),
+            *queue_panels(),
             *http_panels(),
             *link_panels(),
         ],
@@ -846,6 +847,62 @@ def http_panels() -> list[dict]:
             ("connections", "max(katomic_http_connections{@})"),
             ("consumer instances", "max(katomic_http_proxy_consumers{@})"),
             steps=True,
+        ),
+    ]
+
+
+def queue_panels() -> list[dict]:
+    def largest(metric: str) -> str:
+        return f"topk(10, max by (group) (katomic_share_{metric}{{@}}))"
+
+    def fastest(metric: str, by: str = "group") -> str:
+        return f"topk(10, max by ({by}) (rate(katomic_share_{metric}_total{{@}}[$__rate_interval])))"
+
+    return [
+        row("Share groups"),
+        graph(
+            "Open records",
+            "short",
+            "Records that a share group has not settled. A line that only rises needs more workers. Each query of "
+            "this row shows its ten highest lines, whichever group is chosen above.",
+            ("{{group}}", largest("lag")),
+        ),
+        graph(
+            "Records settled",
+            "cps",
+            "Per second, by cause. Exhausted records have failed their last attempt. Skipped offsets have no record "
+            "to deliver.",
+            ("{{group}} {{cause}}", fastest("settled", "group, cause")),
+        ),
+        graph(
+            "Workers and locks",
+            "short",
+            "A queue hands out nothing more while its locked, backing-off and owed records reach "
+            "share.partition.max.record.locks.",
+            ("{{group}} members", largest("members")),
+            ("{{group}} locked", largest("locked_records")),
+            ("{{group}} backing off", largest("backoff_records")),
+        ),
+        graph(
+            "Retries, dead letters and losses",
+            "cps",
+            "Per second. Retries without errors in the workers mean that jobs outlast share.record.lock.duration.ms. "
+            "Lost records were deleted while they were open.",
+            ("{{group}} retries", fastest("failures")),
+            ("{{group}} letters", fastest("letters")),
+            ("{{group}} lost", fastest("lost_records")),
+        ),
+        graph(
+            "Owed letters",
+            "short",
+            "Dead letters that are not written yet. If they stay, katomic group describe says why.",
+            ("{{group}}", largest("owed_letters")),
+        ),
+        graph(
+            "Memory of share groups",
+            "bytes",
+            "Estimates of the replicated state, and of the leader's members and locks. Each is limited to 256 MiB.",
+            ("{{part}}", "max by (part) (katomic_share_memory_bytes{@})"),
         ),
     ]
 

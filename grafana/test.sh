@@ -86,6 +86,7 @@ page_is_clean() {
     -e 'redpanda_application_uptime_seconds_total non-counter metrics should not have "_total" suffix' \
     -e 'redpanda_kafka_consumer_group_lag_sum non-histogram and non-summary metrics should not have "_sum" suffix' \
     -e 'redpanda_raft_leadership_changes counter metrics should have "_total" suffix' \
+    -e 'redpanda_schema_registry_cache_schema_count non-histogram and non-summary metrics should not have "_count" suffix' \
     -e 'redpanda_rpc_received_bytes counter metrics should have "_total" suffix' \
     -e 'redpanda_rpc_sent_bytes counter metrics should have "_total" suffix' >"$dir/unclean" || return 0
   cat "$dir/unclean"

@@ -1,7 +1,7 @@
 # promtool test rules: every alert fires when it should, and when nearly so, none does. All rules see every series here, and
 # `firing` counts the alerts that fire, so a test fails by a false alarm of another rule, too.
 rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml,
-  ../alerts/security.yaml, ../alerts/backup.yaml, ../alerts/link.yaml]
+  ../alerts/security.yaml, ../alerts/backup.yaml, ../alerts/link.yaml, ../alerts/queues.yaml]
 evaluation_interval: 30s
 tests:
   # ---- a healthy cluster, for three hours -------------------------------------------------------------------------------------
@@ -565,3 +565,54 @@ tests:
           - {labels: '{alertname="KatomicLinkStopped",severity="critical"}', value: 1}
           - {labels: '{alertname="KatomicLinkOffsetsOld",severity="warning"}', value: 1}
           - {labels: '{alertname="KatomicLinkFallingBehind",severity="warning"}', value: 1}
+
+  # ---- queues -----------------------------------------------------------------------------------------------------------------
+  - name: a busy group always owes letters, and then for a while writes none
+    interval: 1m
+    input_series:
+      - {series: 'katomic_share_owed_letters{job="katomic",instance="a",group="g"}', values: '3x50'}
+      - {series: 'katomic_share_letters_total{job="katomic",instance="a",group="g"}', values: '0+9x20 180x10 200+9x18'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 28m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 31m
+        exp_samples: [{labels: '{alertname="KatomicDeadLettersWait",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 34m, exp_samples: []}
+  - name: a queue is idle, then works with a backlog, then stops; the leader changes meanwhile
+    interval: 1m
+    input_series:
+      - {series: 'katomic_share_lag{job="katomic",instance="a",group="g"}', values: '0x29 50x39 stale'}
+      - {series: 'katomic_share_settled_total{job="katomic",instance="a",group="g",cause="accepted"}', values: '0x29 1+1x29 30x9 stale'}
+      - {series: 'katomic_share_settled_total{job="katomic",instance="a",group="g",cause="rejected"}', values: '0x69 stale'}
+      - {series: 'katomic_share_lag{job="katomic",instance="b",group="g"}', values: '_x70 50x20'}
+      - {series: 'katomic_share_settled_total{job="katomic",instance="b",group="g",cause="accepted"}', values: '_x70 30x14 31+1x5'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 29m, exp_samples: []}
+      - {expr: *jobs, eval_time: 59m, exp_samples: []}
+      - {expr: *jobs, eval_time: 76m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 82m
+        exp_samples: [{labels: '{alertname="KatomicQueueStuck",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 87m, exp_samples: []}
+  - name: an old loss is no news under a new leader, but one at a leader change is
+    interval: 1m
+    input_series:
+      - {series: 'katomic_share_lost_records_total{job="katomic",instance="a",group="g"}', values: '7x9 stale'}
+      - {series: 'katomic_share_lost_records_total{job="katomic",instance="b",group="g"}', values: '_x10 7x9 stale'}
+      - {series: 'katomic_share_lost_records_total{job="katomic",instance="c",group="g"}', values: '_x20 9x70'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 15m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 21m
+        exp_samples: [{labels: '{alertname="KatomicQueueRecordsLost",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 85m, exp_samples: []}
+  - name: each part of the memory of share groups has its own limit
+    interval: 1m
+    input_series:
+      - {series: 'katomic_share_memory_bytes{job="katomic",instance="a",part="leader"}', values: '200000000x20'}
+      - {series: 'katomic_share_memory_bytes{job="katomic",instance="a",part="state"}', values: '200000000x9 220000000x10'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 14m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 16m
+        exp_samples: [{labels: '{alertname="KatomicQueueMemoryHigh",job="katomic"}', value: 1}]

@@ -99,6 +99,7 @@ SUMS = {
     "sum(redpanda_cluster_unavailable_partitions{job='katomic'})": 0,
     "sum(redpanda_kafka_under_replicated_replicas{job='katomic'})": 0,
     "count(redpanda_kafka_consumer_group_lag_sum{job='katomic',redpanda_group='stopped'})": 1,
+    "count(katomic_share_lag{job='katomic',group='mailer'})": 1,
 }
 
 prometheus, failures = Prometheus(sys.argv[1]), 0

@@ -12,7 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 TOPICS = ("orders", "invoices")
@@ -74,6 +74,14 @@ def consume(bootstrap, over):
     consumer.close()
 
 
+def share(bootstrap: str, over: threading.Event) -> None:
+    consumer = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": "mailer"})
+    consumer.subscribe(["invoices"])
+    while not over.is_set():
+        consumer.poll(0.2)
+    consumer.close()
+
+
 def outbox(bootstrap, over):
     """Its records and their source offsets are one entry. Every tenth batch is sent twice, and stored once."""
     names = {"bootstrap.servers": bootstrap, "client.id": "outbox.shipping"}
@@ -126,8 +134,9 @@ def main():
         stopped.commit(offsets=[TopicPartition("orders", partition, 0) for partition in (0, 1)], asynchronous=False)
         stopped.close()
     over = threading.Event()
-    with ThreadPoolExecutor(5) as threads:
-        clients = [threads.submit(work, bootstrap, over) for work in (transactions, produce, consume, outbox, over_http)]
+    works = (transactions, produce, consume, share, outbox, over_http)
+    with ThreadPoolExecutor(len(works)) as threads:
+        clients = [threads.submit(work, bootstrap, over) for work in works]
         time.sleep(seconds)
         over.set()
     for client in clients:
