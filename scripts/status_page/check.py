@@ -12,6 +12,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import ROOT, Failure, run, until
 from playwright.sync_api import sync_playwright
+from queues import check_share_group
 
 from link import check_link
 
@@ -117,6 +118,7 @@ def main() -> None:
         check_views(page, pictures)
         check_navigation(page, pictures)
         check_link(page, directory, pictures, bootstrap)
+        check_share_group(page, pictures, bootstrap, admins[leader - 1], admins[first - 1])
         page.open(f"http://{admins[last - 1]}/")
         page.expect(f"This is node {last}", "billing\t1\t40")
         cluster("kill", str(first))

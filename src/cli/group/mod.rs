@@ -36,7 +36,7 @@ pub struct GroupArgs {
 enum GroupCommand {
     /// Shows all groups.
     List,
-    /// Shows the committed offsets, lag and partition assignments of groups; of share groups also locks and owed letters.
+    /// Shows the offsets, lag and assignments of groups, and the locks and owed letters of share groups.
     Describe {
         /// The groups.
         #[arg(required = true, value_name = "GROUP")]

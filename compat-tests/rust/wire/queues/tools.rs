@@ -21,7 +21,7 @@ fn run(broker: &Broker, words: &str) -> Output {
 /// Each command must succeed or fail, and print the text. Any white space counts as one space.
 fn play(broker: &Broker, commands: &[(&str, Result<&str, &str>)]) {
     for (words, expected) in commands {
-        let (output, (Ok(part) | Err(part))) = (run(broker, words), expected);
+        let (output, Ok(part) | Err(part)) = (run(broker, words), expected);
         let text = output.text().split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(output.is_ok == expected.is_ok() && text.contains(part), "{words}: {text}");
     }
@@ -36,7 +36,7 @@ fn check_metrics(broker: &Broker, expected: &[(&str, &str, u32)]) {
     }
 }
 
-/// Of the 20 records of `t`, the group `g` has lost 5, locked 4, released 3, accepted 2 and rejected 1, whose letter waits.
+/// Of 20 records in `t`, the group `g` has lost 5, locked 4, released 3, accepted 2 and rejected 1. Its letter waits.
 fn busy_group() -> Option<(Broker, Worker)> {
     let broker = Broker::own(&[])?;
     let mut client = broker.connect();
