@@ -13,7 +13,7 @@ paths:
   /v1/atomic:
     post:
       operationId: writeAtomically
-      summary: Write records and commit offsets as one entry, if all conditions hold
+      summary: Write records, commit offsets and settle jobs as one entry, if all conditions hold
       parameters:
         - name: Idempotency-Key
           in: header
@@ -43,7 +43,9 @@ paths:
         "404": {$ref: "#/components/responses/Refused"}
         "408": {$ref: "#/components/responses/Refused"}
         "409":
-          description: A condition does not hold, the group of an offset without `expected` has members, or a topic is a mirror.
+          description: >-
+            A condition does not hold, or a record of `acks` is not open (CONDITION_FAILED); an epoch is old (STALE_EPOCH);
+            the group of an offset without `expected` has members; or a topic is a mirror.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Conflict"}
@@ -52,7 +54,7 @@ paths:
         "422": {$ref: "#/components/responses/Refused"}
         "503": {$ref: "#/components/responses/Unavailable"}
         "504":
-          description: The request may have been written. Repeat it with the same key.
+          description: The request may have been written. Repeat it with the same key; one with `acks` needs none.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Error"}
@@ -68,6 +70,23 @@ paths:
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Offsets"}
+        "400": {$ref: "#/components/responses/Refused"}
+        "401": {$ref: "#/components/responses/Refused"}
+        "403": {$ref: "#/components/responses/Refused"}
+        "404": {$ref: "#/components/responses/Refused"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+  /v1/queues/{group}:
+    get:
+      operationId: readEpoch
+      summary: Read a group's epoch, before creating the share consumer
+      parameters:
+        - {name: group, in: path, required: true, schema: {type: string, minLength: 1}, example: shop}
+      responses:
+        "200":
+          description: The group is a share group, or has settings.
+          content:
+            application/json:
+              schema: {type: object, required: [epoch], properties: {epoch: {type: string}}}
         "400": {$ref: "#/components/responses/Refused"}
         "401": {$ref: "#/components/responses/Refused"}
         "403": {$ref: "#/components/responses/Refused"}
@@ -111,12 +130,13 @@ components:
     Json: {description: "Any JSON value, in place of the text. It is stored exactly as it was sent."}
     Request:
       type: object
-      description: It needs a record or an offset.
+      description: It needs a record, an offset or an acknowledgement.
       additionalProperties: false
       properties:
         records: {type: [array, "null"], maxItems: 10000, items: {$ref: "#/components/schemas/Record"}}
         offsets: {type: [array, "null"], maxItems: 1000, items: {$ref: "#/components/schemas/Offset"}}
         conditions: {type: [array, "null"], maxItems: 1000, items: {$ref: "#/components/schemas/Condition"}}
+        acks: {type: [array, "null"], maxItems: 1000, items: {$ref: "#/components/schemas/Ack"}}
     Record:
       type: object
       description: The key and the value have at most one form each. Without any they are null.
@@ -171,6 +191,17 @@ components:
         topic: {$ref: "#/components/schemas/Topic"}
         partition: {$ref: "#/components/schemas/Partition"}
         end_offset: {$ref: "#/components/schemas/Position"}
+    Ack:
+      type: object
+      description: Settles an open record of a group with katomic.share.acks=atomic. See docs/queues.md.
+      required: [group, epoch, topic, partition, offset]
+      additionalProperties: false
+      properties:
+        group: {type: string, minLength: 1}
+        epoch: {type: string, description: "As /v1/queues/{group} returned it."}
+        topic: {$ref: "#/components/schemas/Topic"}
+        partition: {$ref: "#/components/schemas/Partition"}
+        offset: {$ref: "#/components/schemas/Position"}
     Written:
       type: object
       required: [log_index, records]
@@ -217,3 +248,4 @@ components:
       properties:
         conditions: {$ref: "#/components/schemas/Failed"}
         offsets: {$ref: "#/components/schemas/Failed"}
+        acks: {type: array, description: Those whose records are not open., items: {$ref: "#/components/schemas/Ack"}}

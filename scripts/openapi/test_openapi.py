@@ -10,6 +10,7 @@ def test_the_responses_match_the_file(case, size):
     program, node = tools.python(ROOT / "scripts/openapi").with_name("schemathesis"), Node(case, [HTTP]).start()
     case.wait("the listener", lambda: page(node.http, "/status/ready") is not None)
     node.cli("topic", "create", "orders", "--partitions", 3)
+    node.cli("group", "config", "shop", "katomic.share.acks=atomic")
     # A schema cannot express every rule: a well-formed request may reuse a key, or give a value in two forms.
     flags = f"--max-examples {size.examples} --seed {size.seed} --checks all --exclude-checks positive_data_acceptance"
     run(program, "run", ROOT / "docs/openapi.yaml", "--url", f"http://{node.http}", *flags.split())
