@@ -85,7 +85,7 @@ pub(super) fn routes() -> Router<AdminState> {
 pub(super) fn status(log: &Log) -> Option<Value> {
     let (machine, now_ms) = (log.read(Machine::clone), log.now().wall_ms);
     let (link, details) = (machine.link()?, &machine.moves.link);
-    let groups = machine.group_offsets().iter().filter(|(name, _)| link.scope.has_group(name)).count();
+    let groups = machine.stored_groups().filter(|name| link.scope.has_group(name)).count();
     let notes = [link.report.notes.clone(), details.review.notes()].concat();
     let (report, patterns, is_copying) = (&link.report, &link.scope.patterns, link.phase == Phase::Copying);
     let (error_ms, error) = link.last_error.clone().unzip();

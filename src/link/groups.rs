@@ -1,33 +1,43 @@
-//! Reads the committed offsets of a cluster's groups.
+//! Reads the committed offsets of a cluster's groups, and the start offsets of its share groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
+use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use kafka_protocol::messages::{
-    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
+    ApiKey, DescribeConfigsRequest, DescribeGroupsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+    GroupId, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 
 use super::source::{Layout, Place, Source, address, shortened};
 use crate::client::{Client, check, text};
 use crate::state::link::Scope;
+use crate::types::queue_details::{QueueDetails, TAG};
 use crate::types::trees::CollectTree;
 
 /// The OffsetFetch requests that are sent before their responses are read.
-const PIPELINED: usize = 50;
+pub(super) const PIPELINED: usize = 50;
 /// The estimated memory for the offsets of all groups.
 const BYTES_MAX: usize = 128 << 20;
 const OFFSET_BYTES: usize = 120;
 const GROUP_BYTES: usize = 1 << 10;
 /// The protocol type of a share group (KIP-932).
 const SHARE: &str = "share";
+/// The resource type of a group's settings.
+const GROUP: i8 = 32;
 const DENIED: E = E::GroupAuthorizationFailed;
 
 /// A group of the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Group {
-    /// The offset and the metadata of each partition.
+    /// The offset and the metadata of each partition. A share group has start offsets, or −1.
     pub offsets: BTreeMap<Place, (i64, String)>,
+    /// A share group's open records, where their number is known.
+    pub lags: BTreeMap<Place, u64>,
+    pub owed_letters: u64,
     pub has_members: bool,
     /// An open transaction may still commit offsets. Known only for a group without members.
     pub is_unstable: bool,
@@ -37,6 +47,11 @@ pub(super) struct Group {
 }
 
 impl Group {
+    /// Returns what a report calls it.
+    pub fn kind(&self) -> &'static str {
+        if self.is_share { "share group" } else { "group" }
+    }
+
     /// Returns whether the source has deleted the whole group.
     pub fn is_gone(&self) -> bool {
         !self.is_listed && self.offsets.is_empty()
@@ -58,8 +73,7 @@ impl Source {
         let (mut groups, mut bytes_left) = (Groups::new(), BYTES_MAX);
         let mut by_coordinator = BTreeMap::<String, BTreeSet<String>>::new();
         for broker in layout.brokers.values() {
-            let is_wanted = |name: &str, is_share: bool| !is_share && scope.has_group(name);
-            for (name, listed) in self.with(broker, |client| list(client, is_wanted))? {
+            for (name, listed) in self.with(broker, |client| list(client, |name| scope.has_group(name)))? {
                 bytes_left = charge(bytes_left, GROUP_BYTES + 2 * name.len())?;
                 groups.entry(name.clone()).and_modify(|it| it.has_members |= listed.has_members).or_insert(listed);
                 by_coordinator.entry(broker.clone()).or_default().insert(name);
@@ -77,23 +91,26 @@ impl Source {
             }
         }
         match groups.iter().find(|(_, group)| group.is_denied) {
-            Some((name, _)) => Err(format!("OffsetFetch for the group {:?}: {DENIED:?}", shortened(name))),
+            Some((name, group)) => {
+                let api = if group.is_share { ApiKey::DescribeShareGroupOffsets } else { ApiKey::OffsetFetch };
+                Err(format!("{api:?} for the group {:?}: {DENIED:?}", shortened(name)))
+            }
             None => Ok(groups),
         }
     }
 
-    /// Returns the share groups, and the groups outside the scope that are denied or have offsets in its topics.
+    /// Returns the groups outside the scope that are share groups, are denied, or have offsets in its topics.
     pub(super) fn other_groups(&mut self, layout: &Layout, scope: &Scope) -> Result<Groups, String> {
         let (mut found, mut bytes_left) = (Groups::new(), BYTES_MAX);
         for broker in layout.brokers.values() {
-            let listed =
-                self.with(broker, |client| list(client, |name, is_share| is_share || !scope.has_group(name)))?;
+            let listed = self.with(broker, |client| list(client, |name| !scope.has_group(name)))?;
             for part in listed.chunks(PIPELINED) {
                 let (mut groups, mut left) = (part.iter().cloned().collect_tree(), bytes_left);
-                let names: Vec<String> = part.iter().filter(|it| !it.1.is_share).map(|it| it.0.clone()).collect();
+                let names: Vec<String> = part.iter().map(|it| it.0.clone()).collect();
                 self.with(broker, |client| fetch_offsets(client, &names, &mut groups, &mut left))?;
                 for (name, mut group) in groups {
                     group.offsets.retain(|(topic, _), _| layout.topics.contains_key(topic) && scope.has_topic(topic));
+                    group.lags.clear();
                     group.offsets.values_mut().for_each(|(_, metadata)| *metadata = String::new());
                     if group.is_share || group.is_denied || !group.offsets.is_empty() {
                         bytes_left = charge(bytes_left, GROUP_BYTES + name.len() + OFFSET_BYTES * group.offsets.len())?;
@@ -105,6 +122,13 @@ impl Source {
         Ok(found)
     }
 
+    /// Fetches the settings of groups. Only a source with share groups has any.
+    pub(super) fn group_settings(&mut self, names: &[&str]) -> Result<Vec<DescribeConfigsResult>, String> {
+        let any = DescribeConfigsResource::default().with_resource_type(GROUP).with_configuration_keys(None);
+        let resources = names.iter().map(|name| any.clone().with_resource_name(text(name))).collect();
+        Ok(self.ask_any(&DescribeConfigsRequest::default().with_resources(resources), 4)?.results)
+    }
+
     /// Returns whether the user may not describe a group. Any broker checks that, before it looks for the group.
     pub(super) fn denies_group(&mut self, name: &str) -> Result<bool, String> {
         let request = OffsetFetchRequest::default().with_group_id(GroupId(text(name))).with_topics(None);
@@ -112,11 +136,11 @@ impl Source {
     }
 }
 
-/// Lists the groups of one broker, without their offsets. `is_wanted` gets the name, and whether it is a share group.
-fn list(client: &mut Client, is_wanted: impl Fn(&str, bool) -> bool) -> Result<Vec<(String, Group)>, String> {
+/// Lists the groups of one broker, without their offsets.
+fn list(client: &mut Client, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<(String, Group)>, String> {
     let mut response = client.request(&ListGroupsRequest::default(), 4)?;
     check(response.error_code, Some(&format!("ListGroups at {}", client.address())))?;
-    response.groups.retain(|it| is_wanted(&it.group_id, &*it.protocol_type == SHARE));
+    response.groups.retain(|it| is_wanted(&it.group_id));
     // Before version 4 the list has no states. A group whose state stays unknown counts as running.
     for part in response.groups.chunks_mut(PIPELINED).filter(|part| part.iter().any(|it| it.group_state.is_empty())) {
         let request = DescribeGroupsRequest::default().with_groups(part.iter().map(|it| it.group_id.clone()).collect());
@@ -139,6 +163,12 @@ fn charge(left: usize, bytes: usize) -> Result<usize, String> {
 }
 
 fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, left: &mut usize) -> Result<(), String> {
+    let (of_shares, names): (Vec<&String>, Vec<&String>) = names.iter().partition(|name| groups[*name].is_share);
+    if client.serves(ApiKey::DescribeShareGroupOffsets) {
+        for name in of_shares {
+            fetch_queues(client, name, groups.entry(name.clone()).or_default(), left)?;
+        }
+    }
     let request = |name: &str, is_stable| {
         OffsetFetchRequest::default()
             .with_group_id(GroupId(text(name)))
@@ -146,9 +176,9 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
             .with_require_stable(is_stable)
     };
     // A running transactional worker nearly always has pending offsets. It blocks a promotion anyway.
-    let sent = names.iter().map(|name| client.send(&request(name, !groups[name].has_members), 7));
+    let sent = names.iter().map(|name| client.send(&request(name, !groups[*name].has_members), 7));
     let mut unstable = Vec::new();
-    for (name, sent) in names.iter().zip(sent.collect::<Result<Vec<_>, _>>()?) {
+    for (name, sent) in names.iter().copied().zip(sent.collect::<Result<Vec<_>, _>>()?) {
         let response = client.receive::<OffsetFetchRequest>(sent)?;
         let of_partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         if of_partitions.chain([response.error_code]).any(|code| code == E::UnstableOffsetCommit.code()) {
@@ -165,6 +195,36 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
         (group.offsets, group.is_unstable) = (offsets, true);
     }
     Ok(())
+}
+
+fn fetch_queues(client: &mut Client, name: &str, group: &mut Group, left: &mut usize) -> Result<(), String> {
+    let (code, queues) = client.share_lags(name)?;
+    match E::try_from_code(code) {
+        None | Some(E::GroupIdNotFound) => {}
+        Some(DENIED) => group.is_denied = true,
+        Some(error) => return Err(format!("DescribeShareGroupOffsets for the group {:?}: {error:?}", shortened(name))),
+    }
+    for (topic, partition, start, lag) in queues {
+        *left = charge(*left, topic.len() + 2 * OFFSET_BYTES)?;
+        let place: Place = (topic.into(), partition);
+        group.lags.extend(lag.filter(|_| start >= 0).map(|lag| (place.clone(), lag.unsigned_abs())));
+        group.offsets.insert(place, (start, String::new()));
+    }
+    if code == 0 && !group.has_members {
+        group.owed_letters = owed_letters(client, name)?;
+    }
+    Ok(())
+}
+
+/// Only Katomic owes dead letters. Other brokers ignore the tagged field.
+fn owed_letters(client: &mut Client, name: &str) -> Result<u64, String> {
+    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
+    let groups = client.request(&request.with_unknown_tagged_field(TAG, Default::default()), 0)?.groups;
+    let queues = groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
+    let details =
+        queues.filter_map(|it| serde_json::from_slice::<QueueDetails>(it.unknown_tagged_fields.get(&TAG)?).ok());
+    Ok(details.map(|it| it.owed).fold(0, u64::saturating_add))
 }
 
 fn offsets_in(

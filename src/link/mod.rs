@@ -12,6 +12,7 @@ mod groups;
 mod keys;
 mod offsets;
 mod progress;
+mod queues;
 mod reader;
 mod review;
 mod rounds;

@@ -28,8 +28,9 @@ pub(super) fn store(
 ) -> Result<(), String> {
     let ids: BTreeMap<&Place, TopicPartition> = partitions.iter().map(|(of, place)| (place, *of)).collect_tree();
     let (mut commits, mut bytes) = (Vec::<GroupOffsets>::new(), 0);
+    let of_consumers = groups.iter().filter(|(_, group)| !group.is_share);
     for (group, place, (offset, metadata)) in
-        groups.iter().flat_map(|(name, group)| group.offsets.iter().map(move |it| (name, it.0, it.1)))
+        of_consumers.flat_map(|(name, group)| group.offsets.iter().map(move |it| (name, it.0, it.1)))
     {
         let Some(&of) = ids.get(place) else { continue };
         match machine.group_offsets().get(group, of) {
@@ -68,10 +69,14 @@ pub(super) fn delete(
     let (mut gone, mut gone_bytes, mut waiting) = (Vec::new(), 0, Vec::new());
     for (name, group) in groups {
         let stored = machine.group_offsets().group(name).into_iter().flat_map(|it| it.offsets.keys().copied());
-        let is_deleted = |of: &TopicPartition| partitions.get(of).is_some_and(|at| !group.offsets.contains_key(at));
+        let is_deleted = |of: &TopicPartition| {
+            partitions.get(of).is_some_and(|at| group.is_share || !group.offsets.contains_key(at))
+        };
         let deleted: Vec<TopicPartition> = stored.filter(is_deleted).collect();
-        let Some(first) = deleted.first() else { continue };
-        if !session.has_updates() {
+        if deleted.is_empty() && machine.share_groups().get(name).is_none() {
+            continue;
+        }
+        if let Some(first) = deleted.first().filter(|_| !session.has_updates()) {
             waiting.push(format!(
                 "the source has deleted the offset of the group {:?} in {}; delete it here too, or finish the upgrade",
                 shortened(name),
@@ -109,11 +114,13 @@ pub(super) fn trim(session: &Session, trims: &[Trim]) -> Result<(), String> {
 pub(super) fn lowest(machine: &Machine, waiting: Option<&Groups>) -> BTreeMap<TopicPartition, Offset> {
     let linked = machine.group_offsets().iter().filter(|(name, _)| machine.is_linked_group(name));
     let stored = linked.flat_map(|(_, group)| group.offsets.iter().map(|(of, it)| (*of, it.offset)));
+    let shared = machine.share_groups().iter().filter(|(name, _)| machine.is_linked_group(name));
+    let starts = shared.flat_map(|(_, group)| group.queues.iter().map(|(of, it)| (*of, Offset(it.start))));
     let waiting = waiting.into_iter().flatten().flat_map(|(_, group)| &group.offsets).filter_map(|(place, it)| {
         Some((TopicPartition { topic: machine.topics().named(&place.0)?.id, partition: place.1 }, Offset(it.0)))
     });
     let mut lowest = BTreeMap::new();
-    for (of, offset) in stored.chain(waiting) {
+    for (of, offset) in stored.chain(starts).chain(waiting) {
         if machine.topics().partition(of).is_some_and(|it| it.log_start_offset <= offset) {
             lowest.entry(of).and_modify(|known| *known = offset.min(*known)).or_insert(offset);
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::cursor::Problem;
 use super::fetcher::Progress;
 use super::groups::Groups;
+use super::queues;
 use super::session::Session;
 use super::source::{Place, shortened};
 use super::topics::{COPY_AGAIN, Survey};
@@ -141,7 +142,7 @@ impl Findings {
         }
     }
 
-    /// Adds the groups that block a promotion, and those that the source has deleted.
+    /// Adds the groups that block a promotion, the share groups, and those that the source has deleted.
     pub fn add_groups(&mut self, groups: &Groups, survey: &Survey, machine: &Machine) {
         let is_outside =
             |(topic, _): &&Place| survey.layout.topics.contains_key(topic) && !machine.is_linked_topic(topic);
@@ -150,14 +151,22 @@ impl Findings {
                 Some((topic, _)) => {
                     format!("has offsets in {topic}, which the link does not copy; 'katomic link update' adds it")
                 }
+                None if group.is_share => queues::blocker(machine, group)?,
                 None if group.is_unstable => "has offsets in an open transaction".to_owned(),
                 None if group.has_members && !group.offsets.is_empty() => "has members on the source".to_owned(),
                 None => return None,
             };
-            Some(format!("the group {:?} {why}", shortened(name)))
+            Some(format!("the {} {:?} {why}", group.kind(), shortened(name)))
         });
         add_some(&mut self.report.blockers, blockers, "groups block it");
-        let gone = groups.iter().filter(|(name, it)| it.is_gone() && machine.group_offsets().group(name).is_some());
+        let shared = groups
+            .iter()
+            .filter(|(_, group)| group.is_share)
+            .map(|(name, _)| format!("the share group {:?} moves with only its start offsets", shortened(name)));
+        add_some(&mut self.report.notes, shared, "share groups move");
+        let is_here =
+            |name: &str| machine.group_offsets().group(name).is_some() || machine.share_groups().get(name).is_some();
+        let gone = groups.iter().filter(|(name, it)| it.is_gone() && is_here(name));
         let gone = gone.map(|(name, _)| {
             format!("the source no longer has the group {:?}; its offsets stay for now", shortened(name))
         });

@@ -23,7 +23,7 @@ use super::progress::{Findings, Rates};
 use super::session::Session;
 use super::source::{Place, Source};
 use super::topics::{COPY_AGAIN, STOPS_PER_ENTRY, Survey, Topics};
-use super::{checks, offsets, review};
+use super::{checks, offsets, queues, review};
 use crate::client::{EARLIEST, LATEST};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::config::log_throttle::LogThrottle;
@@ -163,8 +163,9 @@ impl Rounds<'_> {
         let _ = self.source.list_offsets(&last.layout, last.partitions.values(), (EARLIEST, &mut starts));
         self.starts.extend(starts.clone());
         let (machine, link) = self.session.read()?;
-        let known = machine.group_offsets().iter().map(|(name, _)| name).filter(|name| link.scope.has_group(name));
-        let groups = self.waiting.is_none().then(|| self.source.groups(&last.layout, &link.scope, known)).transpose();
+        let known = machine.stored_groups().filter(|name| link.scope.has_group(name));
+        let groups = self.waiting.is_none().then(|| self.source.groups(&last.layout, &link.scope, known));
+        let groups = groups.map(|groups| queues::locate(&mut self.source, &machine, groups?)).transpose();
         // Records are copied even if the groups cannot be read.
         let survey = self.topics.survey(self.session, &mut self.source)?;
         let assigned = self.assign(&survey);
@@ -283,6 +284,7 @@ impl Rounds<'_> {
                 survey.error.is_some() || behind.iter().all(|of| survey.partitions.get(of).is_some_and(is_reachable));
             self.waiting = is_current.then_some(round);
         } else if !findings.has_stops() && survey.stopped.is_empty() {
+            queues::store(self.session, &machine, &round.groups, &round.partitions)?;
             offsets::store(self.session, &machine, &round.groups, &round.partitions)?;
             offsets::delete(self.session, &machine, (&round.groups, &round.partitions), findings)?;
             offsets::trim(self.session, &offsets::new_starts(&machine, &round.partitions, &round.starts))?;

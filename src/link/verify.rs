@@ -233,7 +233,9 @@ impl<'a> Comparison<'a> {
             group.offsets.iter().all(|(of, it)| at(of) == Some(it.0) || self.is_promoted && at(of) > Some(it.0))
         };
         readers.judge(ignored, is_here, &mut review);
-        for (name, group) in &groups {
+        let shared = groups.iter().filter(|(_, group)| group.is_share);
+        review.not_compared.extend(shared.map(|(name, _)| format!("the share group {:?}", shortened(name))));
+        for (name, group) in groups.iter().filter(|(_, group)| !group.is_share) {
             self.found.groups += usize::from(!group.offsets.is_empty());
             self.compare_group(name, [group, &copied[name]], scope);
         }

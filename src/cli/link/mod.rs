@@ -61,7 +61,7 @@ enum LinkCommand {
         /// A regular expression for the whole names of the topics, such as 'orders|payments-.*'.
         #[arg(long, value_name = "PATTERN")]
         topics: String,
-        /// The same for the consumer groups whose offsets are copied.
+        /// The same for the consumer groups and share groups whose offsets are copied.
         #[arg(long, value_name = "PATTERN")]
         groups: String,
         /// Leaves out _schemas, the topic of the schema registry.

@@ -3,6 +3,7 @@
 //! That takes more requests than a round. So a review runs every 10 s, and just before a promotion becomes possible.
 
 mod access;
+mod group_settings;
 pub(super) mod readers;
 mod retention;
 mod transactions;
@@ -80,11 +81,15 @@ fn add_readers(
     let is_here = |name: &str, group: &Group| {
         group.offsets.iter().all(|((topic, partition), (offset, _))| {
             let of = machine.topics().named(topic).map(|it| TopicPartition { topic: it.id, partition: *partition });
-            of.and_then(|of| machine.group_offsets().get(name, of)).is_some_and(|it| it.offset.0 == *offset)
+            let here = of.and_then(|of| match group.is_share {
+                true => Some(machine.share_groups().get(name)?.queue(of)?.start),
+                false => Some(machine.group_offsets().get(name, of)?.offset.0),
+            });
+            here == Some(*offset)
         })
     };
     readers::Readers::find(source, layout, scope, linked)?.judge(&machine.moves.link.ignored_groups, is_here, review);
-    Ok(())
+    group_settings::add(machine, source, linked, review)
 }
 
 fn add_topics(machine: &Machine, survey: &Survey, review: &mut Review) {

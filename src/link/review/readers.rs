@@ -47,11 +47,12 @@ impl Readers {
     pub fn judge(&self, ignored: &str, is_here: impl Fn(&str, &Group) -> bool, review: &mut Review) {
         const RIGHT: &str = "the link's user needs Describe on";
         let ignored = Scope::from(Patterns { topics: String::new(), groups: ignored.to_owned(), has_schemas: false });
-        for (name, group) in self.others.iter().filter(|(_, group)| group.is_share || !group.is_denied) {
+        for (name, group) in self.others.iter().filter(|(_, group)| !group.is_denied) {
             let topics: BTreeSet<_> = group.offsets.keys().map(|(topic, _)| topic).collect_tree();
-            let line = format!("the group {:?} reads {}, and is not linked", shortened(name), some_of(topics));
-            if group.is_share {
-                review.stays_behind.push(format!("the share group {:?}: there are none here", shortened(name)));
+            let line =
+                format!("the {} {:?} reads {}, and is not linked", group.kind(), shortened(name), some_of(topics));
+            if group.offsets.is_empty() {
+                review.stays_behind.push(format!("the share group {:?}, which is not linked", shortened(name)));
             } else if ignored.has_group(name) {
                 review.stays_behind.push(line);
             } else if group.has_members || group.is_unstable || !is_here(name, group) {
