@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::family::{self, Family, escaped};
+use super::groups::SERIES_MAX;
 use crate::leader::cleanup::retention_window::{Found, Only, Window};
 use crate::log::Log;
 use crate::state::Machine;
@@ -33,7 +34,8 @@ const BY_GROUP: [(&str, &str); 4] = [
 
 /// Renders the families on the leader, and nothing on other nodes. `detailed` adds those by partition.
 pub(super) fn page(log: &Log, machine: &Machine, detailed: bool) -> String {
-    let mut families = Families::new(detailed);
+    let queues: usize = machine.share_groups().iter().map(|(_, group)| group.queues.len()).sum();
+    let mut families = Families::new(detailed && queues <= SERIES_MAX);
     match log.windows(machine, &Only::default(), |found| families.add(&found)) {
         Some(_) => families.page(),
         None => String::new(),

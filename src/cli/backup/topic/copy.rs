@@ -7,11 +7,15 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{GroupId, OffsetCommitRequest, ProduceRequest};
+use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, GroupId, OffsetCommitRequest, ProduceRequest};
 
-use super::restored::{Content, Restored};
+use super::restored::{Content, Queues, Restored};
 use super::{Fallible, Progress};
 use crate::cli::client::{self, Client, Sent, check, is_transient, text, topic_name};
 use crate::cli::output::warn;
@@ -72,6 +76,9 @@ impl Target<'_> {
         // First, because the cluster lets members fetch their offsets once a record is stored.
         for (group, offsets) in &content.groups {
             self.commit(&mut client, group, offsets)?;
+        }
+        for (group, queues) in &content.share_groups {
+            self.start_queues(&mut client, group, queues)?;
         }
         if let Some(epoch) = self.epoch {
             let sent = send(&mut client, Step::RaiseEpoch(self.state, epoch), self.data(0, Bytes::new()))?;
@@ -139,9 +146,31 @@ impl Target<'_> {
             .with_partitions(offsets.iter().map(partition).collect());
         let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
         let response = client.request(&request, 8).map_err(Transient)?;
-        let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
-        results.try_for_each(|result| judge(&format!("group {group}"), result.error_code, None))
+        judge_group(group, response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
     }
+
+    fn start_queues(&self, client: &mut Client, group: &str, queues: &Queues) -> Fallible<()> {
+        let partition = |(partition, start): (&i32, &i64)| {
+            AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition).with_start_offset(*start)
+        };
+        let topic = AlterShareGroupOffsetsRequestTopic::default()
+            .with_topic_name(topic_name(self.name))
+            .with_partitions(queues.start_offsets.iter().map(partition).collect());
+        let request = AlterShareGroupOffsetsRequest::default().with_group_id(GroupId(text(group)));
+        let response = client.request(&request.with_topics(vec![topic]), 0).map_err(Transient)?;
+        let codes = response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+        judge_group(group, codes.chain([response.error_code]))
+    }
+}
+
+/// A name that another kind of group has taken since the backup must not keep the topic closed.
+fn judge_group(group: &str, mut codes: impl Iterator<Item = i16>) -> Fallible<()> {
+    let code = codes.find(|code| *code != 0).unwrap_or(0);
+    if code == ResponseError::GroupIdNotFound.code() {
+        warn(&format!("group {group} is of another kind now, so its offsets are not restored"));
+        return Ok(());
+    }
+    judge(&format!("group {group}"), code, None)
 }
 
 fn send(client: &mut Client, step: Step, data: Vec<TopicProduceData>) -> Fallible<Sent> {

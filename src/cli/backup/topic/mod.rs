@@ -24,6 +24,7 @@ use crate::cli::client::{Client, Outcome};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, warn, write_stderr};
 use crate::cli::records::{now_ms, position::date};
+use crate::config::escape;
 use crate::disk::{Disk, RealDisk};
 use crate::log::offline::restore::deletion::{LastSeen, Search};
 use crate::log::offline::restore::{RestoreOptions, RestoreReport, Tiered, Until};
@@ -275,9 +276,17 @@ fn summary(name: &str, from: &Restored, content: &Content, report: &RestoreRepor
     let text = format!(
         "restored topic {name} as of entry {index} of {time}\npartitions: {partitions}, records: {records}, groups: {groups}; the records have their old offsets\n"
     );
+    let shared = content.share_groups.iter().map(|(group, queues)| {
+        let letters = Some(queues.unwritten_letters).filter(|count| *count > 0);
+        let letters = letters.map(|count| format!("; {count} owed dead letters are not written")).unwrap_or_default();
+        let (group, repeated) = (escape::line(group), queues.repeated_records);
+        format!("share group {group}: {repeated} settled records will be delivered again{letters}\n")
+    });
+    let text = [text].into_iter().chain(shared).collect();
     let facts = json!({
         "topic": name, "last_index": index, "last_time": time, "partitions": partitions, "records": records,
         "groups": content.groups.keys().collect::<Vec<_>>(), "has_same_offsets": true,
+        "share_groups": content.share_groups,
     });
     Output::Document(text, facts)
 }

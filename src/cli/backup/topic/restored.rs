@@ -32,7 +32,19 @@ pub(super) struct Content {
     pub records: i64,
     /// The committed offsets, by group.
     pub groups: BTreeMap<String, Vec<OffsetWrite>>,
+    pub share_groups: BTreeMap<String, Queues>,
     pub oldest_ms: Option<i64>,
+}
+
+/// One share group's queues in the topic. Only their starts are restored.
+#[derive(Default, serde::Serialize)]
+pub(super) struct Queues {
+    /// By partition.
+    pub start_offsets: BTreeMap<i32, i64>,
+    /// The settled records above the starts.
+    pub repeated_records: u64,
+    /// The dead letters that were owed for records below them.
+    pub unwritten_letters: u64,
 }
 
 impl Drop for Restored {
@@ -80,16 +92,28 @@ impl Restored {
             }
         }
         for (partition, bounds) in (0..).zip(&self.topic.partitions) {
+            let (of, groups) = (TopicPartition { topic: self.topic.id, partition }, self.machine.share_groups().iter());
+            let mut queues: Vec<_> = groups.filter_map(|(name, group)| Some((name, group.queue(of)?, 0u64))).collect();
             self.each_part(partition, Offset(0), |_, taken| {
                 for batch in taken.batches.iter().filter(|batch| !batch.is_control()) {
-                    let readable = batch.base_offset() + i64::from(batch.offset_count()) - bounds.log_start_offset.0;
-                    content.records += readable.min(batch.record_count().into());
+                    let end = batch.base_offset() + i64::from(batch.offset_count());
+                    let records = (end - bounds.log_start_offset.0).min(batch.record_count().into());
+                    content.records += records;
+                    for (_, queue, repeated) in &mut queues {
+                        *repeated += queue.settled.count_in(batch.base_offset()..end).min(records.unsigned_abs());
+                    }
                     let time_ms = Some(batch.max_timestamp()).filter(|ms| *ms >= 0);
                     content.oldest_ms = content.oldest_ms.into_iter().chain(time_ms).min();
                 }
                 progress.show(|| format!("counting: partition {partition}, {} records", content.records));
                 Ok(())
             })?;
+            for (name, queue, repeated) in queues {
+                let group = content.share_groups.entry(name.to_string()).or_default();
+                group.start_offsets.insert(partition, queue.start);
+                group.repeated_records += repeated;
+                group.unwritten_letters += queue.owed.count_in(0..queue.start);
+            }
         }
         Ok(content)
     }
