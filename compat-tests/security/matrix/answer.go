@@ -12,11 +12,12 @@ import (
 // What an answer keeps of a response, by kmsg's field names. Other lists of structures are rendered recursively.
 var (
 	// The value is kept.
-	exactFields = strings.Fields(`Topic Partition Group Key TransactionalID ResourceType ResourceName User
+	exactFields = strings.Fields(`Topic Partition Group GroupID Key TransactionalID ResourceType ResourceName User
 		ResourcePatternType Principal Operation PermissionType Mechanism Iterations Type Name Value`)
 	// It is kept only whether the field reveals something: a number that is not -1, or a list that is not empty.
 	presenceFields = strings.Fields(`Configs RecordBatches Members NodeID Offset HighWatermark BaseOffset
-		EndOffset LowWatermark ProducerID ActiveProducers CurrentVoters Nodes NumPartitions ApiKeys MemberAssignment`)
+		EndOffset LowWatermark ProducerID ActiveProducers CurrentVoters Nodes NumPartitions ApiKeys MemberAssignment
+		StartOffset Records AcquiredRecords`)
 	// These depend on the product or on the size of the cluster.
 	ignoredFields = strings.Fields(`SupportedFeatures FinalizedFeatures AbortedTransactions Observers Brokers`)
 )

@@ -38,5 +38,6 @@ def test_kafka_still_gives_the_recorded_answers(case, size):
     module = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
     own = [f"listener.name.secured.scram-sha-{bits}.sasl.jaas.config={module}" for bits in (256, 512)]
     own += ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
+    own += ["share.coordinator.state.topic.num.partitions=1"]
     plain, sasl, _ = secured_kafka(case, "SASL_PLAINTEXT", [*SETTINGS, *own, "controller.quorum.append.linger.ms=0"])
     say(run(tools.go(HERE), "-target", "kafka", f"-write={size.write}", "-plain", plain, "-sasl", sasl, cwd=HERE))

@@ -8,6 +8,7 @@ mod http_proxy;
 mod link;
 mod logins;
 mod ports;
+mod queues;
 mod quotas;
 mod registry;
 mod rights;
