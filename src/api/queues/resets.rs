@@ -83,12 +83,15 @@ fn reset<R: Encodable + Send + 'static>(
     failed: fn(i16, Option<StrBytes>) -> R,
 ) -> Reply {
     let (version, caller) = (call.version, Arc::clone(call.caller));
+    // Any known partition would have created the group, so the fault is with the partitions.
+    let knows_no_partition = key == ApiKey::AlterShareGroupOffsets && starts.is_empty();
     let response = match group {
         "" => refused(Refusal::InvalidGroupId),
         _ => call.submit(QueueRequest::Group(group.into(), ShareRequest::Reset(starts)).into()),
     };
     Call::answer_of(response, move |response| match response {
         Response::Done => Some(encode(&done, version)),
+        Response::Refused(Refusal::GroupIdNotFound) if knows_no_partition => Some(encode(&done, version)),
         Response::Refused(why) => {
             Some(encode(&failed(errors::code(why, key, version, &caller), explain(why)), version))
         }

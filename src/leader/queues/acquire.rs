@@ -82,8 +82,7 @@ impl ShareHandler<'_, '_> {
 
     /// Returns the records of one partition that the fetch gets.
     fn choose(&self, fetching: &Fetching, of: TopicPartition, runs: &[Run], taken: &mut Taken) -> Acquired {
-        let (wanted, takes_last) = (&fetching.wanted, !self.has_last_attempt(&fetching.member));
-        let (mut acquired, mut room) = (Acquired::new(), self.room(of));
+        let (wanted, mut acquired, mut room) = (&fetching.wanted, Acquired::new(), self.room(of));
         if wanted.is_limit_strict {
             room = room.min(wanted.records_max - taken.records);
         }
@@ -94,7 +93,6 @@ impl ShareHandler<'_, '_> {
             for (free, attempt) in self.available(of, run.offsets.clone()) {
                 match self.is_last_attempt(of, attempt) {
                     _ if room == 0 => return acquired,
-                    true if !takes_last => {}
                     true if taken.records > 0 => return acquired,
                     true => {
                         taken.last_attempt = Some((of, free.start));

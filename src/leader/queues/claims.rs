@@ -127,7 +127,7 @@ impl ShareHandler<'_, '_> {
     pub fn offer(&mut self, of: TopicPartition) {
         self.prune(of);
         let mut from = 0;
-        while !self.group.fetches.is_empty() && self.spans(of, 1, true).is_some() {
+        while !self.group.fetches.is_empty() && self.spans(of, 1).is_some() {
             let mut waiting = self.group.fetches.range(from..).filter(|(_, fetching)| fetching.may_claim());
             let Some((&id, _)) = waiting.find(|(_, it)| it.wanted.partitions.binary_search(&of).is_ok()) else {
                 return;
@@ -146,8 +146,8 @@ impl ShareHandler<'_, '_> {
         self.group.resets == 0 && self.shared.drain == Drain::No
     }
 
-    /// Returns whether a member has a lock on a last attempt. It gets no second one meanwhile: a client that fetches
-    /// ahead would take that record with it, if the first one kills it.
+    /// Returns whether a member has a lock on a last attempt. It gets nothing else meanwhile, so that the death of a
+    /// client that fetches ahead is blamed on the right record.
     pub fn has_last_attempt(&self, member: &str) -> bool {
         let last = self.group.sessions.get(member).and_then(|session| session.last_attempt);
         last.and_then(|(of, at)| self.group.queues.get(&of)?.held.get(at)).is_some_and(|hold| hold.is_lock_of(member))
@@ -158,12 +158,15 @@ impl ShareHandler<'_, '_> {
         let Some(Fetching { member, wanted, .. }) = self.group.fetches.get(&id).filter(|it| it.may_claim()) else {
             return;
         };
+        if self.has_last_attempt(member) {
+            return;
+        }
         let served_last = self.group.sessions.get(member).and_then(|session| session.served_last);
         let (served, next) =
             wanted.partitions.split_at(wanted.partitions.partition_point(|of| Some(*of) <= served_last));
-        let (mut spans, mut left, takes_last) = (Vec::new(), wanted.records_max, !self.has_last_attempt(member));
+        let (mut spans, mut left) = (Vec::new(), wanted.records_max);
         for of in next.iter().chain(served) {
-            if let Some((found, records)) = self.spans(*of, left, takes_last) {
+            if let Some((found, records)) = self.spans(*of, left) {
                 spans.push((*of, found));
                 left -= records;
             }
@@ -184,7 +187,7 @@ impl ShareHandler<'_, '_> {
     }
 
     /// Returns what to read for the lowest available offsets of a queue that can be claimed, and how many they are.
-    fn spans(&self, of: TopicPartition, records_max: u64, takes_last: bool) -> Option<(Vec<Offsets>, u64)> {
+    fn spans(&self, of: TopicPartition, records_max: u64) -> Option<(Vec<Offsets>, u64)> {
         let is_free = self
             .group
             .queues
@@ -195,9 +198,6 @@ impl ShareHandler<'_, '_> {
         let (mut spans, mut found) = (Vec::<Offsets>::new(), 0);
         for (free, attempt) in self.available(of, 0..end) {
             let is_last = self.is_last_attempt(of, attempt);
-            if is_last && !takes_last {
-                continue;
-            }
             let taken = if is_last { 1 } else { count(&free).min(wanted - found) };
             match spans.last_mut().filter(|last| free.start - last.end <= SPAN_GAP_MAX) {
                 Some(last) => last.end = free.start + taken as i64,

@@ -12,7 +12,7 @@ use super::writes::Then;
 use crate::leader::request::Token;
 use crate::leader::request::queues::{CLOSES, OPENS, SessionRequest, ShareFetch, Step};
 use crate::state::command::queue::{Marks, ShareChange};
-use crate::types::offset_map::ALL_OFFSETS;
+use crate::types::offset_map::{ALL_OFFSETS, count};
 use crate::types::settings::group::OffsetReset;
 use crate::types::{ConnectionId, Refusal, TopicPartition};
 
@@ -139,6 +139,7 @@ impl ShareHandler<'_, '_> {
 
     /// Removes a session, and returns the failures of the records that it had locked.
     fn close_session(&mut self, member: &Arc<str>) -> Vec<(TopicPartition, Marks)> {
+        let has_last_attempt = self.has_last_attempt(member);
         let Some(session) = self.group.sessions.remove(member) else { return Vec::new() };
         self.shared.sessions -= 1;
         session.fetch.into_iter().for_each(|fetch| self.end_fetch(fetch));
@@ -146,6 +147,13 @@ impl ShareHandler<'_, '_> {
         // A node that stops closes its connections.
         if self.shared.drain != Drain::No {
             self.unlock(member);
+        }
+        // A last attempt that was fetched ahead may not have run: an earlier record can have killed the worker.
+        let locks = self.group.queues.values().flat_map(|holds| holds.find(ALL_OFFSETS, |it| it.is_lock_of(member)));
+        let is_in_doubt = has_last_attempt && locks.map(|offsets| count(&offsets)).sum::<u64>() > 1;
+        if let Some((of, offset)) = session.last_attempt.filter(|_| is_in_doubt) {
+            self.holds(of).held.remove(offset..offset + 1);
+            self.offer(of);
         }
         let mut marks = Vec::new();
         for of in self.group.queues.keys().copied().collect::<Vec<_>>() {

@@ -170,3 +170,16 @@ fn a_drain_hands_out_nothing_ends_long_polls_and_waits_up_to_a_second_for_locks(
         assert_eq!(rig.fetch(B, 1).len(), 1, "the transfer was cancelled");
     }
 }
+
+#[test]
+fn a_workers_death_fails_a_last_attempt_only_if_the_worker_held_nothing_else() {
+    let mut rig = Rig::new(&[super::TWO_ATTEMPTS], 3);
+    assert_eq!((rig.fetch(B, 1), rig.fetch(A, 1)), (vec![(0..1, 1)], vec![(1..2, 1)]));
+    rig.ack(B, 0..1, Ack::Release).unwrap();
+    for exhausted in [0, 1] {
+        assert_eq!((rig.fetch(A, 3), rig.fetch(A, 3)), (vec![(0..1, 2)], vec![]));
+        rig.disconnect(A);
+        rig.apply_all();
+        assert_eq!(rig.stored().totals.exhausted, exhausted);
+    }
+}
