@@ -4,6 +4,7 @@
 
 // The simulator builds only the modules up to `log`, so some of their items have no caller.
 #![cfg_attr(feature = "simulation", allow(dead_code, unused_imports))]
+#![cfg_attr(feature = "simulation", allow(missing_docs, reason = "`log::simulation` exports private types"))]
 
 pub mod types;
 

@@ -36,6 +36,8 @@ pub struct Conn {
     pub open_at_client: bool,
     /// A scenario lets nothing through.
     pub held: bool,
+    /// It has carried a request of a share group, so its end is reported to the leader.
+    pub has_queues: bool,
     /// Sent and not answered.
     pub unanswered: BTreeSet<RequestId>,
     /// On the way to the server; None accepts it.
@@ -57,6 +59,7 @@ impl Conn {
             open_at_server: true,
             open_at_client: true,
             held: false,
+            has_queues: false,
             unanswered: BTreeSet::new(),
             to_server: VecDeque::from([None]),
             to_client: VecDeque::new(),

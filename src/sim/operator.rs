@@ -19,8 +19,9 @@ use super::clients::core::{Protocol, Style};
 use super::clients::pipeline::Worker;
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
+use super::clients::queue_admin::{self, CLIENT, COPIES, LETTERS};
 use super::faults::{Fault, strike};
-use super::invariants::{everything_ends, restores};
+use super::invariants::{everything_ends, restores, settled_once};
 use super::lasting::change_members;
 use super::mutants::Mutant;
 use super::node::NodeId;
@@ -128,6 +129,7 @@ impl Cluster for Simulated {
             world.add(Box::new(CommittedReader));
             let worker = world.add(Box::new(Worker::fused("fused", "f".into()).reading_oracle()));
             world.client_ids.insert(worker, "outbox.f".into());
+            queue_admin::populate(world);
         }
         world.are_clients_paused = !is_on;
         world.run_ms(300);
@@ -257,6 +259,22 @@ impl Cluster for Simulated {
         })
     }
 
+    fn empty_queues(&mut self) {
+        if !self.world.queue_clients.is_empty() {
+            self.until("the queues are set up", |world| world.topic_id(LETTERS).is_some());
+            // A letter would wait for ever for a record that the store has lost.
+            self.ask(&queue_admin::configure(&[(CLIENT, &format!("{COPIES}=false"))]));
+            settled_once::finish(&mut self.world);
+        }
+    }
+
+    fn check_queues(&mut self) {
+        let (leader, machine) = (self.leader(), self.at_leader(|log| log.read(Clone::clone)));
+        let (index, _) = machine.applied().expect("it leads");
+        let read = |of| self.world.read(leader, of, 0, usize::MAX).expect("the letters are on its disk");
+        settled_once::stored(&self.world.oracle, index.0, &machine, read);
+    }
+
     fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep) {
         match (state, step) {
             (None, _) => {
@@ -346,6 +364,7 @@ impl Cluster for Simulated {
         let source = self.store.direct().below(&self.at_leader(Log::cluster_id));
         let restored = restores::read(&source, Until::Latest).map_err(|error| error.to_string())?;
         simulation::take_applied();
+        settled_once::stored(&self.world.oracle, restored.index, &restored.machine, |of| restored.logs[&of].clone());
         self.world.oracle.counts.restores += 1;
         let content = |of: &Partition| {
             let at = self.world.partition(of.0, of.1);

@@ -15,6 +15,7 @@ use katomic::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 use super::invariants;
 use super::invariants::markers::SendOrder;
 use super::invariants::mirrors::Phase;
+use super::invariants::settled_once::Queues;
 use super::node::NodeId;
 use super::records::{BatchNumber, Record, record};
 
@@ -110,6 +111,12 @@ pub struct Counts {
     pub filtered_reads: u64,
     pub copies: u64,
     pub idle_copies: u64,
+    pub accepted_jobs: u64,
+    pub posted_jobs: u64,
+    pub exhausted_jobs: u64,
+    pub late_acks: u64,
+    pub late_posts: u64,
+    pub letters: u64,
 }
 
 /// See the module.
@@ -122,6 +129,7 @@ pub struct Oracle {
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
     pub txns: Vec<Txn>,
     pub send_order: SendOrder,
+    pub queues: Queues,
     /// The id and the phase of the link.
     pub link: Option<(LogIndex, Phase)>,
     pub batches: BTreeMap<BatchNumber, Sent>,
@@ -244,9 +252,11 @@ impl Oracle {
             state: index.is_multiple_of(STATE_EVERY).then(|| crc32c::crc32c(&applied.machine.to_bytes())),
         };
         if let Some(first) = self.canon.get(index as usize) {
+            invariants::settled_once::replica(self, applied);
             return invariants::replicas_agree::applied(node, index as usize, first, &canon);
         }
         assert_eq!(index as usize, self.canon.len(), "entries are first applied in order");
+        invariants::settled_once::applied(self, applied, &records);
         for topic in &applied.effects.deleted {
             self.logs.retain(|at, _| at.topic != *topic);
         }
@@ -259,7 +269,7 @@ impl Oracle {
         } else {
             for (at, record) in &records {
                 invariants::dense_offsets::appended(self, *at, *record);
-                if !record.number.is_marker() {
+                if record.number.is_sent() {
                     invariants::duplicate::appended(self, *at, *record, index);
                 }
                 self.logs.entry(*at).or_default().push(*record);

@@ -1,5 +1,7 @@
 //! Record batches for the simulation. A batch's only content is its unique number.
 
+use std::collections::BTreeMap;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use katomic::state::command::Appended;
 use katomic::types::record_batch::HEADER_BYTES;
@@ -15,9 +17,20 @@ impl BatchNumber {
     pub const ABORT: Self = Self(u64::MAX - 1);
     /// A gap of a mirror. The broker writes it too, so it counts as a marker.
     pub const FILLER: Self = Self(u64::MAX - 2);
+    /// A batch of dead letters has this number plus the checksum of its records.
+    const LETTERS: Self = Self(1 << 32);
 
     pub fn is_marker(self) -> bool {
         self >= Self::FILLER
+    }
+
+    pub fn is_letters(self) -> bool {
+        (Self::LETTERS..Self::FILLER).contains(&self)
+    }
+
+    /// Returns whether a client has built the batch.
+    pub fn is_sent(self) -> bool {
+        self < Self::LETTERS
     }
 }
 
@@ -91,7 +104,10 @@ fn parse(batch: &[u8], base: i64) -> Record {
         // The marker's type ends the key of its only record.
         true => [BatchNumber::ABORT, BatchNumber::COMMIT][usize::from(batch[HEADER_BYTES + 8])],
         false if batch.len() == HEADER_BYTES => BatchNumber::FILLER,
-        false => BatchNumber((&batch[HEADER_BYTES + 4..]).get_u32().into()),
+        false => BatchNumber(match batch[HEADER_BYTES..].strip_prefix(&MARK) {
+            Some(mut number) => number.get_u32().into(),
+            None => BatchNumber::LETTERS.0 + u64::from(crc32c::crc32c(&batch[HEADER_BYTES..])),
+        }),
     };
     let producer_id = is_transactional.then(|| (&batch[43..]).get_i64());
     Record { base, next: base + i64::from((&batch[23..]).get_i32()) + 1, number, producer_id }
@@ -106,6 +122,17 @@ pub fn records_in(bytes: &Bytes) -> Vec<Record> {
         Some(parse(batch, (&batch[..]).get_i64()))
     };
     std::iter::from_fn(next).collect()
+}
+
+/// Returns the six headers of each dead letter of an uncompressed batch, without the prefix of their names.
+pub fn letters_in(batch: &[u8]) -> Vec<BTreeMap<&str, &str>> {
+    const PREFIX: &str = "__dlq.errors.";
+    // Each text is short, so its length is one byte in zigzag encoding.
+    let text = |at: usize| str::from_utf8(&batch[at..][..usize::from(batch[at - 1] / 2)]).expect("a header is text");
+    let header = |at| (&text(at)[PREFIX.len()..], text(at + text(at).len() + 1));
+    let headers: Vec<_> = memchr::memmem::find_iter(batch, PREFIX).map(header).collect();
+    assert_eq!(headers.len(), 6 * (&batch[57..]).get_u32() as usize, "each letter has six headers");
+    headers.chunks(6).map(|six| six.iter().copied().collect()).collect()
 }
 
 /// Converts a batch that an applied entry appended into a [`Record`].

@@ -12,6 +12,7 @@ use super::clients::core::{AfterAbort, Protocol, Style};
 use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
+use super::clients::queue_admin;
 use super::faults::Fault;
 use super::invariants::{everything_ends, restores, written_once};
 use super::lasting::{self, Lasting};
@@ -127,6 +128,7 @@ fn populate(world: &mut World) {
         world.links.bandwidth.fill(Some(20));
         world.add(Box::new(Plain::bulk()));
     }
+    queue_admin::populate(world);
     for client in 0..world.clients.len() {
         world.clients[client].session.shared = world.rng.chance(400);
         world.clients[client].session.timeout_ms = world.rng.between(300, 1_200);

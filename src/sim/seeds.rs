@@ -112,6 +112,12 @@ fn simulated_fault_runs_keep_all_invariants_and_reach_minimum_coverage() {
         ("reads that skip aborted batches", mean(|run| run.counts.filtered_reads), 20.0),
         ("copies of the link", mean(|run| run.counts.copies), 10.0),
         ("repeated or late copies", mean(|run| run.counts.idle_copies), 3.0),
+        ("accepted jobs", mean(|run| run.counts.accepted_jobs), 100.0),
+        ("posted jobs", mean(|run| run.counts.posted_jobs), 30.0),
+        ("failed last attempts", mean(|run| run.counts.exhausted_jobs), 0.5),
+        ("acknowledgements without a lock", mean(|run| run.counts.late_acks), 0.2),
+        ("posts of settled jobs", mean(|run| run.counts.late_posts), 0.5),
+        ("dead letters", mean(|run| run.counts.letters), 2.0),
         ("restores", mean(|run| run.counts.restores), 0.5),
     ] {
         assert!(mean >= least, "only {mean} {what} per seed");
@@ -126,6 +132,7 @@ fn operators_walks_on_a_simulated_cluster_match_the_model() {
     assert!(summaries.iter().all(|walk| walk.counts.fused_commits > 0), "a walk had no fused commit");
     assert!(summaries.iter().any(|walk| walk.counts.filtered_reads > 0), "no walk had send order");
     assert!(summaries.iter().any(|walk| walk.counts.copies > 0), "no walk had a link");
+    assert!(summaries.iter().any(|walk| walk.counts.posted_jobs > 0 && walk.counts.letters > 0), "no walk had queues");
 }
 
 #[test]

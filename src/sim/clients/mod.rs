@@ -12,6 +12,8 @@ pub mod membership;
 pub mod pipeline;
 pub mod plain;
 pub mod producer;
+pub mod queue_admin;
+pub mod queue_worker;
 pub mod session;
 
 use katomic::leader::request::{Request, Response};

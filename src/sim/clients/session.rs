@@ -11,6 +11,7 @@ use katomic::types::Refusal;
 
 use super::super::network::{ConnId, RequestId};
 use super::super::node::NodeId;
+use super::super::records::BatchNumber;
 use super::super::world::World;
 
 /// The connection that a request uses.
@@ -40,6 +41,9 @@ pub enum Tag {
     Delete,
     Alter,
     Link,
+    Share,
+    /// Holds the output of the jobs.
+    Post(BatchNumber),
 }
 
 #[derive(Debug)]

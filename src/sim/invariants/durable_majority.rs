@@ -9,7 +9,7 @@ use super::super::world::Place;
 /// Checks an entry that is applied for the first time.
 pub fn applied(places: &[Place], voters: usize, applied: &Applied) {
     let numbers = applied.effects.appended.iter().map(|appended| record(appended).number);
-    for number in numbers.filter(|number| !number.is_marker()) {
+    for number in numbers.filter(|number| number.is_sent()) {
         let count = places.iter().filter(|place| place.behaviour.lock().synced.contains(&number)).count();
         let index = applied.index.0;
         assert!(count * 2 > voters, "not durable: entry {index} is applied, and {number:?} is on {count} disks");

@@ -6,7 +6,7 @@ use katomic::log::Log;
 use super::super::clients::Actor;
 use super::super::node::{Node, NodeId};
 use super::super::world::World;
-use super::aborted_read;
+use super::{aborted_read, settled_once};
 
 /// How long each step may take. It includes a pass of the scrub.
 const WITHIN_MS: u64 = 60_000;
@@ -20,6 +20,7 @@ pub fn finish(world: &mut World) {
     let describe = |client: &Actor| format!("{} | {}", client.describe(), client.session.describe());
     let stuck: Vec<String> = world.clients.iter().filter(|client| !client.is_idle()).map(describe).collect();
     assert!(ended, "clients hang: {stuck:#?}; {}", world.describe());
+    settled_once::finish(world);
     let is_level = |world: &mut World| world.nodes().all(|node| has_everything(world, node));
     assert!(world.poll_until(WITHIN_MS, is_level), "the replicas do not catch up: {}", world.describe());
     world.nodes().for_each(|node| read_committed(world, node));

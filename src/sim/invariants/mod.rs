@@ -17,6 +17,7 @@ pub mod produce_then_commit;
 pub mod reads;
 pub mod replicas_agree;
 pub mod restores;
+pub mod settled_once;
 pub mod stale_leader;
 pub mod stale_offset;
 pub mod whole_transaction;

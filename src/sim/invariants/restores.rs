@@ -20,7 +20,7 @@ use super::super::node::segment_options;
 use super::super::records::{BatchNumber, Record, records_in};
 use super::super::trace;
 use super::super::world::World;
-use super::aborted_read;
+use super::{aborted_read, settled_once};
 
 /// How long the backup, or a restore, may take.
 const WITHIN_MS: u64 = 60_000;
@@ -28,7 +28,7 @@ const WITHIN_MS: u64 = 60_000;
 /// What a restored directory holds.
 pub struct Restored {
     /// The last entry of the old cluster.
-    index: u64,
+    pub index: u64,
     pub machine: Machine,
     pub logs: BTreeMap<TopicPartition, Vec<Record>>,
     stability: BTreeMap<TopicPartition, Stability>,
@@ -96,6 +96,7 @@ fn restore(world: &mut World, source: &Store, until: Until) -> Result<u64, Resto
             aborted_read::restored(oracle, *at, end, &stability[at]);
         }
     }
+    settled_once::stored(oracle, index, &machine, |of| logs[&of].clone());
     oracle.counts.restores += 1;
     world.trace.mix(index);
     Ok(index)

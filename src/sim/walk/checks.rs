@@ -47,6 +47,7 @@ impl Walk<'_> {
         assert_eq!(self.cluster.has_acls(), self.has_acls, "whether the leader checks ACLs");
         assert!(self.declared.is_none_or(|topic| self.cluster.has_one_replica(topic)), "the factor is lost");
         self.check_mirror();
+        self.cluster.check_queues();
         self.advance();
         self.partitions().into_iter().for_each(|of| self.check_partition(of, 0));
     }

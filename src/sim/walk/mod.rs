@@ -84,6 +84,10 @@ pub trait Cluster {
     /// Gives a turn to the clients that live through all steps, and checks their records. The simulated load does so
     /// all the time.
     fn use_clients(&mut self) {}
+    /// Waits until every job is settled, and every dead letter written. Only the simulated load has queue workers.
+    fn empty_queues(&mut self) {}
+    /// Checks the leader's queues and dead letters.
+    fn check_queues(&mut self) {}
     /// Changes a link whose state is the given step.
     fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep);
     /// Appends to the link's source. If the link is copying, waits until it has copied that.

@@ -61,6 +61,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.take(Step::Upgrade);
     walk.use_registry();
     walk.cluster.use_clients();
+    walk.cluster.empty_queues();
     walk.cluster.set_load(false);
     walk.check_all();
     walk.use_registry();

@@ -90,6 +90,7 @@ pub fn settings() -> LeaderSettings {
         group_max_size: 100,
         group_consumer_max_size: 100,
         log_retention_ms: -1,
+        topic_defaults: [("group.share.min.record.lock.duration.ms", "1000".to_owned())].into(),
         // Clients opt in by a `client.id` that starts with `outbox.`.
         outbox: OutboxSettings { fused: true, flush_ms: 300, ..OutboxSettings::default() },
         ..LeaderSettings::default()
@@ -123,6 +124,10 @@ pub struct World {
     pub restarts_nodes: bool,
     /// The clients do nothing.
     pub are_clients_paused: bool,
+    /// The numbers of the clients of share groups.
+    pub queue_clients: Range<usize>,
+    /// All other clients do nothing.
+    pub only_queues_run: bool,
     queue: BTreeMap<(u64, u64), Event>,
     sequence: u64,
     last_conn: u64,
@@ -161,6 +166,8 @@ impl World {
             at_peace: false,
             restarts_nodes: true,
             are_clients_paused: false,
+            queue_clients: 0..0,
+            only_queues_run: false,
             queue: BTreeMap::new(),
             sequence: 0,
             last_conn: 0,
@@ -243,10 +250,12 @@ impl World {
 
     /// Returns whether an event is for a node or a client that is paused.
     fn must_wait(&self, event: &Event) -> bool {
+        let is_paused =
+            |client| self.are_clients_paused || self.only_queues_run && !self.queue_clients.contains(client);
         match event {
             Event::Arrive(conn) => self.places[self.conns[conn].node].paused_until_us > 0,
-            Event::Return(conn) => self.are_clients_paused && self.conns[conn].client != PROBE,
-            Event::Wake(_) => self.are_clients_paused,
+            Event::Return(conn) => is_paused(&self.conns[conn].client) && self.conns[conn].client != PROBE,
+            Event::Wake(client) => is_paused(client),
             Event::Tick | Event::Gone(_) | Event::Fault(_) => false,
         }
     }

@@ -9,6 +9,7 @@ use katomic::leader::LeaderSettings;
 use katomic::log::{Log, LogOptions, Member, simulation};
 use katomic::simulated::Process;
 use katomic::simulated::net::StdTcpListener;
+use katomic::state::Machine;
 use katomic::state::command::FeatureLevel;
 use katomic::types::{TopicId, TopicPartition};
 use parking_lot::Mutex;
@@ -232,8 +233,13 @@ impl World {
 
     /// Returns the id of a topic, as the leader knows it.
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
+        self.ask_state(|machine| machine.topics().named(name).map(|topic| topic.id))
+    }
+
+    /// Looks something up in the leader's state, if there is a leader.
+    pub fn ask_state<T>(&self, look: impl FnOnce(&Machine) -> Option<T>) -> Option<T> {
         let (_, node) = self.serving()?;
-        self.with(node, |log| log.read(|machine| machine.topics().named(name).map(|topic| topic.id)))?
+        self.with(node, |log| log.read(look))?
     }
 
     /// Returns the leader that a node would name in Metadata, if clients can reach the node.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use katomic::leader::request::{Acked, Caller, Request, Response};
+use katomic::log::simulation::queues::QueueRequest;
 use katomic::state::command::ProduceOutcome;
 use katomic::state::command::link::{LinkAction, LinkChange};
 use katomic::types::{ConnectionId, Offset, Refusal};
@@ -29,8 +30,11 @@ impl World {
     /// no connection, and nothing was sent.
     pub fn close(&mut self, conn: ConnId) {
         if let Some(found) = self.conns.get_mut(&conn) {
-            found.open_at_client = false;
+            let was_open = std::mem::take(&mut found.open_at_client);
             found.open_at_server &= found.accepted.is_some();
+            if let Some((_, number)) = found.accepted.filter(|_| found.has_queues && was_open) {
+                self.send(conn, QueueRequest::Disconnected(number).into());
+            }
         }
     }
 
@@ -40,6 +44,7 @@ impl World {
         let id = RequestId(self.last_request);
         if let Some(found) = self.conns.get_mut(&conn) {
             found.unanswered.insert(id);
+            found.has_queues |= matches!(request, Request::Queue(_));
             found.to_server.push_back(Some((id, request)));
             self.push_up(conn);
         }
