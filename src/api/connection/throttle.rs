@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -53,11 +54,18 @@ impl Debts {
 pub(in crate::api) struct Throttle {
     debts: Arc<Mutex<Debts>>,
     muted_until: Arc<Mutex<Option<Instant>>>,
+    has_held_back: Arc<AtomicBool>,
 }
 
 impl Throttle {
     pub fn for_connection(&self) -> Self {
-        Self { debts: self.debts.clone(), muted_until: Arc::default() }
+        Self { debts: self.debts.clone(), muted_until: Arc::default(), has_held_back: Arc::default() }
+    }
+
+    /// Returns whether a ShareFetch that finds a debt gets no records. Every second one does get them, and pays with
+    /// the pause that follows, because other clients can keep a shared quota in debt for ever.
+    pub fn holds_back_share_fetch(&self) -> bool {
+        !self.has_held_back.fetch_not(Ordering::Relaxed)
     }
 
     /// Returns until when the connection must not be read.

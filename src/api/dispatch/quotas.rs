@@ -50,6 +50,7 @@ pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, mut fra
     let partitions = if applied[0].0 == QuotaKind::Mutation { mutations(api, key, &frame).unwrap_or(0) } else { 0 };
     let began = Instant::now();
     let delayed_until = throttle.charge(&applied, |_| 0.0).map(|(debt, _)| began + debt.min(DELAY_MAX));
+    let delayed_until = delayed_until.filter(|_| key != ApiKey::ShareFetch || throttle.holds_back_share_fetch());
     // Locks would run while the response is delayed.
     if key == ApiKey::ShareFetch && delayed_until.is_some() {
         frame.bytes = frame.body().and_then(|body| without_records(&frame.bytes, &body)).unwrap_or(frame.bytes);
