@@ -52,6 +52,7 @@ mod pages;
 mod ports;
 mod producing;
 mod public_paths;
+mod queues;
 mod registry;
 mod reloading;
 mod requests;

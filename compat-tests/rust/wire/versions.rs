@@ -36,7 +36,7 @@ fn every_version_of_api_versions_lists_the_same_apis() {
         let response = client.ask(&request, version).expect("an answer");
         assert_eq!(response.error_code, 0);
         if version >= 3 {
-            for (name, level) in [("transaction.version", 2), ("group.version", 1)] {
+            for (name, level) in [("transaction.version", 2), ("group.version", 1), ("share.version", 2)] {
                 let finalized = response.finalized_features.iter().find(|feature| *feature.name == *name);
                 assert_eq!(finalized.map(|feature| feature.max_version_level), Some(level), "{name}");
             }
