@@ -36,7 +36,7 @@ fn the_records_of_a_timed_out_acknowledgement_are_unavailable_until_its_result_i
         rig.time_out();
         assert_eq!(rig.reply(token), Response::Refused(Refusal::FateUnknown));
         rig.disconnect(A);
-        rig.pass(2 * LOCK_MS);
+        rig.pass(LOCK_MS + 1);
         assert_eq!((rig.waits(poll), rig.proposed.len()), (true, 1));
         if is_applied {
             rig.apply(1)
