@@ -66,6 +66,7 @@ def librdkafka(files):
         text = re.sub(r"\x1b\[[0-9;]*m", "", file.read_text(errors="replace"))
         # Some tests come with a second one, which needs no broker.
         rows = re.findall(r"^\| (\d\S+) +\| +([A-Z]+) \|[^|]*\|(.*)$", text, re.MULTILINE)
+        rows = [row for row in rows if not (row[0].endswith("_local") and "negative test flags" in row[2])]
         failure = re.search(r" failed at .*###\n(.*)", text)
         test = Test("fail", len(re.findall(r"\[ \S+:\d+.*: PASS \(", text)), failure[1] if failure else text[-300:].strip())
         if rows and not failure:

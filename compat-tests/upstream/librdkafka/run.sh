@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The tests of librdkafka's own test-runner that are about transactions, idempotence, groups, broken connections and the
-# admin client, at their full length.
+# The tests of librdkafka's own test-runner that are about transactions, idempotence, groups, share groups, broken connections
+# and the admin client, at their full length.
 #   upstream/librdkafka/run.sh [--target katomic|kafka] [--keep]
 #   CASE=0103 PARALLEL=1 upstream/librdkafka/run.sh     how many run at once (default 3): they mostly wait
 set -euo pipefail
@@ -17,6 +17,7 @@ source=$cache/librdkafka-$version
 if [ ! -e "$source/built" ]; then
   # Without it the suite builds all the same, and its tests of transactional consumers do nothing.
   c++ -E -x c++ - <<<'#include <rapidjson/document.h>' >/dev/null 2>&1 || die "RapidJSON is missing; install it with: apt-get install g++ rapidjson-dev"
+  cc -E - <<<'#include <zstd.h>' >/dev/null 2>&1 || die "0171 needs zstd; install it with: apt-get install libzstd-dev"
   rm -rf "$source"
   mkdir -p "$source"
   (
@@ -49,15 +50,17 @@ printf '#!/bin/sh\nexec java -Xmx256m -XX:TieredStopAtLevel=1 -Dorg.slf4j.simple
 chmod +x "$KAFKA_PATH/bin/kafka-run-class.sh"
 make -s java >&2 || die "the Java half of the tests does not build"
 
-start_broker librdkafka num.partitions=4 group.initial.rebalance.delay.ms=3000
+start_broker librdkafka num.partitions=4 group.initial.rebalance.delay.ms=3000 group.share.min.record.lock.duration.ms=1000
 out=$STATE_DIR/test-runner
 mkdir "$out"
 printf 'bootstrap.servers=%s\ntest.topic.random=true\n' "$BOOTSTRAP" >"$out/test.conf"
+cat "$out/test.conf" - <<<test.timeout.multiplier=5 >"$out/share.conf"
 export RDKAFKA_TEST_CONF=$out/test.conf BROKERS=$BOOTSTRAP LD_LIBRARY_PATH=../src:../src-cpp TEST_KAFKA_VERSION=4.1.0 TEST_LEVEL=1
 
 # NUMBER[=SUBTESTS][,quick|,committed]: 0081 would end at its first part that fails, and 0113 takes ten minutes, so each part runs
 # alone; a + stands for a space. The quick form (-Q -E) is for the tests that it does not make empty. The longest come first.
-tests=(0098 0098,committed 0103 0103=control_message 0113=variation:+{0,1,2}
+tests=(017{0..3} 0174=chaos 017{5..8} 0179={subscribe_unsubscribe,explicit_ack,implicit_ack,mixed_acks} 018{0,1,4,5}
+  0098 0098,committed 0103 0103=control_message 0113=variation:+{0,1,2}
   0113={_subscribe_,change_subscription,assign,delete_topic,add_partition,unsubscribe,wildcard,max_poll,commit_during,x_incremental}
   0094 0076 0018 0026 0137 0137=eof_position 0034,quick 0033,quick 0049 0068 0075 0088 0061 0069 0086 0090 0114 0118 0125 0129 0130
   0011,quick 0012,quick 0015,quick 0017,quick
@@ -68,7 +71,9 @@ run_test() {
   [ "$name" = "$1" ] || options+=(-Q -E)
   [[ $name != *=* ]] || { SUBTESTS=${name#*=} && export SUBTESTS=${SUBTESTS//+/ }; }
   [[ $name != *,committed ]] || export COMMITTED_ONLY=yes
-  TESTS=${name%%[=,]*} timeout -k 10 600 ./test-runner "${options[@]}" >"$2/$name.out" 2>&1 || true
+  # The tests of share groups get more time, and leave out their halves with a mock broker.
+  [[ $name != 01[78]* ]] || { options+=(-L) && RDKAFKA_TEST_CONF=$2/share.conf TEST_KAFKA_VERSION=4.2.0; }
+  TESTS=${name%%[=,]*} timeout -k 10 900 ./test-runner "${options[@]}" >"$2/$name.out" 2>&1 || true
 }
 export -f run_test
 # run_tests COUNT TEST...: so many at once, and only those that CASE names.
