@@ -16,7 +16,9 @@ def check_share_group(page: Browser, pictures: Path, bootstrap: str, leader: str
     topic("create", "dlq.mail", "--config", "errors.deadletterqueue.group.enable=true")
     group("config", GROUP, "share.auto.offset.reset=earliest", "errors.deadletterqueue.topic.name=dlq.mail")
     topic("delete", "dlq.mail")
-    worker = ShareConsumer({"bootstrap.servers": bootstrap, "group.id": GROUP, "share.acknowledgement.mode": "explicit"})
+    worker = ShareConsumer(
+        {"bootstrap.servers": bootstrap, "group.id": GROUP, "share.acknowledgement.mode": "explicit"}
+    )
     worker.subscribe(["invoices"])
     worker.acknowledge(until("the worker has records", lambda: worker.poll(1))[0], AcknowledgeType.REJECT)
     worker.commit_sync()

@@ -37,7 +37,7 @@ def test_the_readmes_test_command(size, capfd):
     threads = len(os.sched_getaffinity(0)) + 2
     # Of a stage that runs beside others, only standard error can show progress.
     with capfd.disabled():
-        shell(f"cargo test --locked --lib --test wire -- --test-threads={threads} {size.only} >&2")
+        shell(f"cargo test --locked --lib --test wire --no-fail-fast -- --test-threads={threads} {size.only} >&2")
 
 
 @mark.stage("clients-short", case=("", "txn_commit"))

@@ -19,7 +19,7 @@ const INTRODUCTION: &str = "\
 Each node serves Prometheus metrics on its admin address, at `/metrics` and, with the same content, at
 `/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
 
-- Only the leader exports metrics of consumer groups and of replication lag, so a sum over all nodes counts them once.
+- Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
 - With more than 10,000 committed offsets in the cluster, group metrics by partition are left out. Those by group stay.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
 - Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
