@@ -20,7 +20,7 @@ def check_share_group(page: Browser, pictures: Path, bootstrap: str, leader: str
         {"bootstrap.servers": bootstrap, "group.id": GROUP, "share.acknowledgement.mode": "explicit"}
     )
     worker.subscribe(["invoices"])
-    worker.acknowledge(until("the worker has records", lambda: worker.poll(1))[0], AcknowledgeType.REJECT)
+    worker.acknowledge(until("the worker has records", lambda: list(worker.poll(1)))[0], AcknowledgeType.REJECT)
     worker.commit_sync()
     page.open(f"http://{leader}/")
     page.expect(f"{GROUP} (share group)\t1\t2")
