@@ -3,7 +3,7 @@
 import re
 from collections import Counter
 
-from harness import ROOT, Node
+from harness import ROOT, Node, say
 from harness.kafka import Kafka
 from pytest import mark
 from raw_members import Group
@@ -29,10 +29,12 @@ def test_kafka_answers_the_same_or_differs_by_a_documented_rule(case, size):
     kafka = Kafka(case, 1, [*SETTINGS, *QUICKER]).start()
     addresses, differences = [Node(case, SETTINGS).start().kafka, kafka.bootstrap], {}
     for number, table in enumerate(TABLES):
+        say(f"table {number + 1} of {len(TABLES)}")
         ours, kafkas = (play_table(address, f"table-{number}", table) for address in addresses)
         differences |= {what: (ours[what], kafkas[what]) for what in table if ours[what] != kafkas[what]}
     counts = Counter(rule for rule, _, _ in DIFFERENCES.values())
     for seed in range(size.first, size.first + size.seeds):
+        say(f"seed {seed}, after {counts.total()} comparisons")
         play = Play(addresses, seed, counts)
         try:
             play.run(size.steps)
