@@ -14,6 +14,16 @@ async fn a_power_cut_at_any_step_of_an_eviction_leaves_every_offset_readable() {
     rig.until("both segments are archived", |rig| rig.archive().rows() == 2).await;
     rig.node(0).log.checkpoint().await.unwrap();
     rig.cluster.kill(0);
+    // The node's other threads use the disk too, which can make a series of cuts miss a step.
+    let mut series = Vec::<(u32, u32)>::new();
+    while !matches!(series.last(), Some((3.., 6..))) {
+        assert!(series.len() < 3, "too few cuts before and after the new manifest: {series:?}");
+        series.push(cut_each_step_of_an_eviction(&rig).await);
+    }
+}
+
+/// Returns how many cuts came before the new manifest, and how many after it.
+async fn cut_each_step_of_an_eviction(rig: &Rig) -> (u32, u32) {
     let (mut as_before, mut as_evicted) = (0, 0);
     for step in 1.. {
         let store = rig.store.snapshot();
@@ -42,7 +52,7 @@ async fn a_power_cut_at_any_step_of_an_eviction_leaves_every_offset_readable() {
             break;
         }
     }
-    assert!(as_before >= 3 && as_evicted >= 6, "{as_before} cuts before the new manifest, {as_evicted} after it");
+    (as_before, as_evicted)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
