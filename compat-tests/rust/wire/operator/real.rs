@@ -272,6 +272,14 @@ impl Cluster for Site {
         self.run(&format!("restore --from {} --data-dir data-{SPARE} --download-all", self.prefix().display()))?;
         self.launch(SPARE, "serve");
         self.await_ready(SPARE);
+        // The backup's age is sampled, so it can still be 0 just after a topic was created.
+        let mut client = Client::connect(&self.machines[SPARE].kafka).unwrap();
+        for &(topic, partition) in partitions {
+            if offsets::list(&mut client, &name(topic), partition, LATEST, 10).0 == E::UnknownTopicOrPartition.code() {
+                self.machines[SPARE].erase();
+                return Err(format!("the backup lacks {topic}"));
+            }
+        }
         let contents = partitions.iter().map(|of| (*of, self.content(SPARE, *of))).collect();
         self.use_registry(&[SPARE], false);
         self.machines[SPARE].erase();
