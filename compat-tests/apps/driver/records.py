@@ -70,6 +70,8 @@ class TopicWriter:
 
     def __init__(self, case: Case, bootstrap: str) -> None:
         self.producer = Producer({**client_config(bootstrap), "enable.idempotence": True, "message.timeout.ms": 0})
+        # Left open, it would create its topics on the next node that gets one of these ports.
+        case.callback(self.producer.close)
         case.callback(self.producer.purge)
 
     def write(self, numbers: range) -> None:
