@@ -26,7 +26,7 @@ use member::{Failure, Member, checked};
 
 /// Kafka's default of `max.poll.records`.
 const RECORDS_MAX: u64 = 500;
-/// How long the command waits for open records that nobody holds. A leader that is about to change hands out none.
+/// How long the command waits for open, unlocked records. The leader delivers none just before a leader change.
 const WITHHELD_FOR: Duration = Duration::from_secs(5);
 /// How long the command may take to leave the group after a signal.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);

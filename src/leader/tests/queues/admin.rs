@@ -44,7 +44,7 @@ fn resets_and_deletions_wait_until_the_members_of_an_earlier_leader_could_join_a
     }
 }
 
-/// How the other kinds of group begin, and what each is told about the id of a share group.
+/// The first request of each other kind of group, and its response if the id belongs to a share group.
 const JOINS: [(&str, &str); 2] =
     [("join g - id=one", "InconsistentGroupProtocol"), ("beat g 0 one reads=jobs full=1", "GroupIdNotFound")];
 const COMMITS: [(&str, &str); 3] = [
