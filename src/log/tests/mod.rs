@@ -45,7 +45,8 @@ use ports::{peer_address, peer_listener};
 const DIR: &str = "/data";
 const TOPIC: TopicId = TopicId([7; 16]);
 pub(super) const PARTITION: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
-const LONG: Duration = Duration::from_secs(20);
+/// Ends a wait that hangs. In real time, an unoptimised cluster on a busy machine runs at a fraction of its speed.
+const LONG: Duration = Duration::from_secs(if cfg!(feature = "simulation") { 20 } else { 120 });
 
 pub(super) fn settings() -> LeaderSettings {
     LeaderSettings {
