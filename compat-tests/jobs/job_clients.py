@@ -4,7 +4,7 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from harness import COMPAT, Failure, expect, tools
+from harness import COMPAT, Failure, expect, say, tools
 
 EARLIEST, ATOMIC = {"share.auto.offset.reset": "earliest"}, {"katomic.share.acks": "atomic"}
 
@@ -26,6 +26,8 @@ def fill(bootstrap: str, topic: str, count: int, value: bytes, per_batch: int) -
         for _ in range(min(10_000, count - first)):
             producer.produce(topic, value, partition=0)
         expect("undelivered records", producer.flush(300), 0)
+        if first and first % 1_000_000 == 0:
+            say(f"{topic} has {first} of {count} records")
 
 
 def read(bootstrap: str, topic: str) -> list[Message]:

@@ -19,12 +19,12 @@ pytestmark = [mark.full, mark.profile("release")]
 QUICK_JOIN = ["group.share.min.heartbeat.interval.ms=500", "group.share.heartbeat.interval.ms=500"]
 # With the most locks that Kafka allows a group, four whole fetches never wait for each other.
 LOCKS = {"share.partition.max.record.locks": "4000"}
-# The title, the figure, the topic, and the program's flags.
+# The title, the figure, the topic, and the program's flags. The most requests come first, to warm Kafka up.
 WORKLOADS = [
-    ("4 workers, 500 records a fetch", "per s", "batches", "-workers 4 -per-fetch 500"),
-    ("1 worker, one record", "p50 ms", "singles", "-workers 1"),
     ("32 workers, one record", "per s", "singles", "-workers 32"),
     ("32 workers, with an output", "per s", "singles", "-workers 32 -output outputs"),
+    ("1 worker, one record", "p50 ms", "singles", "-workers 1"),
+    ("4 workers, 500 records a fetch", "per s", "batches", "-workers 4 -per-fetch 500"),
 ]
 GROUPS = (f"turn-{number}" for number in itertools.count())
 
@@ -62,7 +62,7 @@ def test_speed_against_kafka(case, size):
     for title, figure, topic, words in WORKLOADS:
         flags, readings = [*words.split(), "-topic", topic, "-records", counts[topic] * 4 // 5], []
         while len(readings) < size.windows and not warmup.is_warm(readings):
-            readings.append(turn(case, *kafka, flags, 5)["per s"])
+            readings.append(turn(case, *kafka, flags, 12)["per s"])
             say(f"{title}: warming Kafka up, window {len(readings)}: {readings[-1]:,.0f} a second")
         own = flags + ["-http", cluster.leader().http] * ("-output" in flags)
         sides = {"Katomic": partial(turn, case, *katomic, own, size.seconds / 2)}

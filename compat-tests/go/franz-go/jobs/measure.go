@@ -21,6 +21,9 @@ var (
 	output   = flag.String("output", "", "the topic for each job's output; with -http it is stored atomically")
 )
 
+// A record of 1 KiB in a batch of its own.
+const recordBytes = 1100
+
 // measure prints a line when every worker has had a record, and then the figures as JSON.
 func measure() {
 	var joined, finished sync.WaitGroup
@@ -36,6 +39,8 @@ func measure() {
 			kgo.ShareGroup(*group), kgo.ConsumeTopics(*topic), kgo.ShareMaxRecords(int32(*perFetch)),
 			kgo.MaxConcurrentFetches(0), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
 			kgo.MetadataMinAge(100*time.Millisecond), kgo.FetchMaxWait(500*time.Millisecond),
+			// Kafka walks every batch within this limit, however few records the fetch takes.
+			kgo.FetchMaxBytes(int32(*perFetch)*recordBytes),
 			kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) { must(results.Error()) }),
 		)
 		defer client.Close()
