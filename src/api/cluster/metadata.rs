@@ -36,6 +36,7 @@ use crate::log::{LogStatus, Member};
 use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::Topic;
+use crate::types::acl::REGISTRY_TOPIC;
 use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId};
 
@@ -201,11 +202,13 @@ impl Answer {
         let allowed = missing.filter(|name| check_name(name).is_ok() && !INTERNAL_TOPICS.contains(&name.as_str()));
         let partitions = settings.partitions(machine.configs());
         let at_once = PARTITIONS_PER_REQUEST_MAX / usize::try_from(partitions).unwrap_or(1).max(1);
-        let new = |name: &TopicName| NewTopic {
-            id: fresh_topic_id(),
-            name: name.to_string(),
-            partitions,
-            configs: Vec::new(),
+        let new = |name: &TopicName| {
+            let (partitions, configs) = match name.as_str() {
+                // A schema registry refuses any other shape.
+                REGISTRY_TOPIC => (1, vec![("cleanup.policy".to_owned(), "compact".to_owned())]),
+                _ => (partitions, Vec::new()),
+            };
+            NewTopic { id: fresh_topic_id(), name: name.to_string(), partitions, configs }
         };
         allowed.take(at_once.max(1)).map(new).collect()
     }

@@ -1,6 +1,9 @@
-//! The topic `_schemas`: its compaction, and an external registry that writes it.
+//! The topic `_schemas`: its creation and compaction, and an external registry that writes it.
 
 use std::path::Path;
+
+use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 
 use super::*;
 use crate::members;
@@ -26,6 +29,16 @@ pub fn await_compaction(http: &str, data_dir: &Path, subject: &str) {
         let text = String::from_utf8_lossy(&contents.unwrap_or_default().concat()).into_owned();
         text.contains("nextId") && !text.contains(subject)
     });
+}
+
+#[test]
+fn the_registry_can_write_a_topic_that_metadata_has_created() {
+    let Some(node) = Registry::start(&["auto.create.topics.enable=true", "num.partitions=3"]) else { return };
+    let named = [topic(), TopicName("other".into())].map(|name| MetadataRequestTopic::default().with_name(Some(name)));
+    let request = MetadataRequest::default().with_topics(Some(named.into())).with_allow_auto_topic_creation(true);
+    let created = node.broker.connect().ask(&request, 12).unwrap().topics;
+    assert_eq!([0, 1].map(|at| created[at].partitions.len()), [1, 3]);
+    assert_eq!(register(&node.http, "s", 1), 1);
 }
 
 #[test]
