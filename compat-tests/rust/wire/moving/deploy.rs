@@ -84,6 +84,15 @@ fn a_node_file_without_developer_mode_creates_no_topics_on_a_new_node() {
 }
 
 #[test]
+fn a_new_node_without_developer_mode_is_not_taken_for_an_upgraded_one_at_its_second_start() {
+    let folder = Folder::with("redpanda: {rack: a}");
+    let Some(mut broker) = folder.start(START) else { return };
+    broker.start_again();
+    until("the node is ready", || has_status(broker.admin().unwrap(), "ready"));
+    assert_eq!(broker.json("/v1/cluster_config")["auto_create_topics_enabled"], false);
+}
+
+#[test]
 fn the_brokers_own_command_line_reads_a_node_file_of_any_name() {
     let folder = Folder::with("redpanda: {rack: a}").and("node.conf", "# Generated\nredpanda:\n  rack: b\n");
     for (words, rack) in [
