@@ -114,12 +114,12 @@ impl Leader {
             }
             Purpose::Topics(token) => {
                 let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.groups.follow_topics(cx.machine, &results);
+                self.follow_topics(cx, &results);
                 cx.reply_applied(token, Response::Topics(results));
             }
             Purpose::LateTopics => {
                 let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.groups.follow_topics(cx.machine, &results);
+                self.follow_topics(cx, &results);
             }
             Purpose::Records(token) => {
                 let Outcome::Trimmed(results) = outcome else { unreachable!("the outcome matches the command") };
@@ -139,7 +139,7 @@ impl Leader {
             Purpose::Link(token) => {
                 let Outcome::Link(result, topics) = outcome else { unreachable!("the outcome matches the command") };
                 if !topics.is_empty() {
-                    self.groups.follow_topics(cx.machine, &topics.into_iter().map(Ok).collect::<Vec<_>>());
+                    self.follow_topics(cx, &topics.into_iter().map(Ok).collect::<Vec<_>>());
                 }
                 if let Some(token) = token {
                     cx.reply_applied(token, Response::Link(result));
@@ -267,7 +267,7 @@ impl Leader {
                 || self.offsets.commits.is_in_flight(id)
                 || self.transactions.stages_offsets_of(id);
             (has_offsets || self.groups.get(id).is_some() || self.groups.consumer(id).is_some())
-                && !self.queues.owns(cx, id)
+                && !self.queues.owns(cx.machine, id)
         };
         match request {
             QueueRequest::Jobs(atomic, acks) => self.atomic_handler().atomic(cx, token, atomic, acks),
@@ -304,7 +304,7 @@ impl Leader {
         if cx.machine.is_linked_group(&group) {
             return cx.reply(token, Response::Refused(Refusal::Loading));
         }
-        if self.queues.owns(cx, &group) {
+        if self.queues.owns(cx.machine, &group) {
             return cx.reply(token, Response::Refused(Refusal::GroupIdNotFound));
         }
         let result = self.groups.consumer_heartbeat(cx.machine, cx.now, caller, beat, &mut cx.out);
@@ -323,7 +323,7 @@ impl Leader {
         if cx.machine.is_linked_group(&join.member.group) {
             return cx.reply(token, Response::Refused(Refusal::Loading));
         }
-        if self.queues.owns(cx, &join.member.group) {
+        if self.queues.owns(cx.machine, &join.member.group) {
             return cx.reply(token, Response::Refused(Refusal::InconsistentGroupProtocol));
         }
         let known = Some(&join.member.member_id).filter(|id| !id.is_empty());

@@ -42,6 +42,7 @@ impl Leader {
             outbox: &mut self.outbox,
             expiry: &mut self.expiry,
             stats: &mut self.stats,
+            queues: &self.queues,
             settings: &self.settings,
         }
     }
@@ -69,6 +70,7 @@ impl Leader {
             stats: &mut self.stats,
             transactions: &self.transactions,
             groups: &self.groups,
+            queues: &self.queues,
             settings: &self.settings,
         }
     }
@@ -124,6 +126,7 @@ impl Leader {
             commits: &mut self.offsets.commits,
             earlier_terms: &mut self.earlier_terms,
             stats: &mut self.stats,
+            queues: &self.queues,
             settings: &self.settings,
         }
     }

@@ -237,6 +237,7 @@ impl Leader {
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
         self.node.propose_defaults(&mut cx, &mut self.proposals);
+        self.queues.follow_defaults(&mut cx, &mut self.proposals);
         cx.out
     }
 }

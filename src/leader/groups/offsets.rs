@@ -7,6 +7,7 @@ use super::Groups;
 use super::handler::GroupHandler;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
+use crate::leader::queues::Queues;
 use crate::leader::request::{Caller, OffsetCommit, Response, Token};
 use crate::leader::{EventContext, LeaderSettings, Ticket};
 use crate::state::Machine;
@@ -95,7 +96,7 @@ impl GroupHandler<'_> {
             return cx.reply(token, Response::Close);
         }
         let Some(ValidatedOffsets { group, offsets, refused, .. }) =
-            validate_offsets(cx, self.settings, token, request)
+            validate_offsets(cx, self.queues, self.settings, token, request)
         else {
             return;
         };
@@ -116,13 +117,14 @@ impl Groups {
 /// Validates the offsets of an OffsetCommit. If none can be proposed, replies and returns `None`.
 pub(in crate::leader) fn validate_offsets(
     cx: &mut EventContext<'_>,
+    queues: &Queues,
     settings: &LeaderSettings,
     token: Token,
     request: OffsetCommit,
 ) -> Option<ValidatedOffsets> {
     let metadata_max = settings.offset_metadata_max_bytes;
     let group = request.member.group;
-    let validate = |write| check_offset(cx.machine, metadata_max, &group, write).err();
+    let validate = |write| check_offset(cx.machine, queues, metadata_max, &group, write).err();
     let refused: Vec<Option<Refusal>> = request.offsets.iter().map(validate).collect();
     let writes = request.offsets.into_iter().zip(&refused);
     let offsets: Vec<_> = writes.filter(|(_, refused)| refused.is_none()).map(|(write, _)| write).collect();
@@ -144,6 +146,7 @@ pub(in crate::leader) fn validate_offsets(
 /// Validates one offset of a commit.
 pub(in crate::leader) fn check_offset(
     machine: &Machine,
+    queues: &Queues,
     metadata_bytes_max: usize,
     group: &str,
     write: &OffsetWrite,
@@ -154,7 +157,7 @@ pub(in crate::leader) fn check_offset(
         Err(Refusal::UnknownTopicOrPartition)
     } else if machine.is_linked_group(group) && !is_restore() {
         Err(Refusal::Loading)
-    } else if machine.share_groups().get(group).is_some() {
+    } else if queues.owns(machine, group) {
         Err(Refusal::GroupIdNotFound)
     } else if write.metadata.len() > metadata_bytes_max {
         Err(Refusal::OffsetMetadataTooLarge)

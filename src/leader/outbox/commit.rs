@@ -12,6 +12,7 @@ use crate::leader::groups::Groups;
 use crate::leader::groups::offsets::{Commits, Fetches, ValidatedOffsets, validate_offsets};
 use crate::leader::produce::Produces;
 use crate::leader::proposals::Proposals;
+use crate::leader::queues::Queues;
 use crate::leader::request::{Caller, ClientKey, OffsetCommit, OffsetFetch, Response, Token};
 use crate::leader::transactions::connections::EarlierTerms;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
@@ -38,6 +39,7 @@ pub(in crate::leader) struct FusedCommitHandler<'a> {
     pub commits: &'a mut Commits,
     pub earlier_terms: &'a mut EarlierTerms,
     pub stats: &'a mut LeaderStats,
+    pub queues: &'a Queues,
     pub settings: &'a LeaderSettings,
 }
 
@@ -221,7 +223,7 @@ impl FusedCommitHandler<'_> {
         request: OffsetCommit,
     ) {
         let Some(ValidatedOffsets { group, offsets, refused, bytes }) =
-            validate_offsets(cx, self.settings, token, request)
+            validate_offsets(cx, self.queues, self.settings, token, request)
         else {
             return;
         };

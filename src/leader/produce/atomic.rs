@@ -13,6 +13,7 @@ use crate::leader::cleanup::expiry::Expiry;
 use crate::leader::groups::Groups;
 use crate::leader::groups::offsets::{Commits, Fetches, check_offset};
 use crate::leader::proposals::{Proposals, Purpose};
+use crate::leader::queues::Queues;
 use crate::leader::request::{AtomicWrite, Response, Token};
 use crate::leader::transactions::Transactions;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
@@ -77,6 +78,7 @@ pub(in crate::leader) struct AtomicHandler<'a> {
     pub stats: &'a mut LeaderStats,
     pub transactions: &'a Transactions,
     pub groups: &'a Groups,
+    pub queues: &'a Queues,
     pub settings: &'a LeaderSettings,
 }
 
@@ -138,7 +140,7 @@ impl AtomicHandler<'_> {
 
     fn check_change(&self, cx: &EventContext<'_>, change: &OffsetChange) -> Result<(), Refusal> {
         let OffsetChange { group, write, expected } = change;
-        check_offset(cx.machine, self.settings.offset_metadata_max_bytes, group, write)?;
+        check_offset(cx.machine, self.queues, self.settings.offset_metadata_max_bytes, group, write)?;
         if expected.is_none() && self.groups.has_members(group) {
             return Err(Refusal::NonEmptyGroup);
         }

@@ -80,7 +80,10 @@ impl ShareHandler<'_, '_> {
             fetching.deadline_ms = fetching.deadline_ms.min(self.now_ms + SHORT_WAIT_MS);
         }
         for of_topic in fetching.wanted.partitions.chunk_by(|one, next| one.topic == next.topic) {
-            self.watch(of_topic[0].topic);
+            match self.cx.machine.topics().get(of_topic[0].topic) {
+                Some(topic) => self.watch(topic.id),
+                None => fetching.deadline_ms = self.now_ms,
+            }
         }
         self.group.fetches.insert(id, fetching);
         self.advance(id);
@@ -108,6 +111,21 @@ impl ShareHandler<'_, '_> {
             self.answer(&mut fetching, Step::Done(Vec::new()));
             self.end_claims(id, &fetching.claimed);
         }
+    }
+
+    /// A client learns of the deletion with its next fetch. One that is reading still gets its other records.
+    pub fn drop_deleted_topics(&mut self) {
+        let (topics, mut due) = (self.cx.machine.topics(), Vec::new());
+        self.unwatch(|topic| topics.get(topic).is_none());
+        self.group.queues.retain(|of, _| topics.get(of.topic).is_some());
+        for (id, fetching) in &mut self.group.fetches {
+            let mut by_topic = fetching.wanted.partitions.chunk_by(|one, next| one.topic == next.topic);
+            if by_topic.any(|of_topic| topics.get(of_topic[0].topic).is_none()) {
+                (fetching.deadline_ms, fetching.resumes_ms) = (self.now_ms, None);
+                due.push(*id);
+            }
+        }
+        due.into_iter().for_each(|id| self.advance(id));
     }
 
     pub fn answer(&mut self, fetching: &mut Fetching, step: Step) {

@@ -32,6 +32,8 @@ pub(super) struct Group {
     pub topics: BTreeSet<TopicId>,
     /// Resets and deletions in flight. Nothing is handed out meanwhile.
     pub resets: usize,
+    /// Entries in flight that create the group. Their members may have left.
+    pub creations: usize,
     /// None of its deadlines is earlier.
     pub wake_ms: Option<u64>,
     /// Its part of [`Shared::bytes`].
@@ -40,7 +42,12 @@ pub(super) struct Group {
 
 impl Group {
     pub fn is_unused(&self) -> bool {
-        self.members.is_empty() && self.sessions.is_empty() && self.queues.is_empty() && self.resets == 0
+        !self.reserves_id() && self.sessions.is_empty() && self.queues.is_empty()
+    }
+
+    /// Returns whether no other kind of group may take the id, even if this one is not stored yet.
+    pub fn reserves_id(&self) -> bool {
+        !self.members.is_empty() || self.resets > 0 || self.creations > 0
     }
 }
 

@@ -35,6 +35,7 @@ impl ShareHandler<'_, '_> {
         let response = Response::Queue(QueueResponse::Member(self.update_member(caller, beat, bytes)));
         // A deletion in flight precedes this entry.
         if self.stored.is_none() || self.group.resets > 0 {
+            self.group.creations += 1;
             self.write(ShareChange::Create, Then::Reply(token, response));
         } else {
             self.cx.reply(token, response);

@@ -28,9 +28,11 @@ use super::proposals::Proposals;
 use super::request::queues::{QueueRequest, QueueResponse, ShareRequest};
 use super::request::{Caller, Response, Token};
 use super::{EventContext, Ticket, earliest};
+use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::command::queue::{JobAck, QueueChange};
 use crate::types::settings::group::GroupDefaults;
+use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId, TopicPartition};
 use group::{Group, ShareHandler};
 use writes::Pending;
@@ -155,6 +157,20 @@ impl Queues {
         }
     }
 
+    /// Follows the broker settings, which may allow more locks.
+    pub(super) fn follow_defaults(&mut self, cx: &mut EventContext<'_>, proposals: &mut Proposals) {
+        for id in self.ids_where(|group| !group.fetches.is_empty()) {
+            self.with(cx, proposals, &id, |it| it.offer_all());
+        }
+    }
+
+    /// Ends the locks in deleted topics, and the waits for them.
+    pub(super) fn follow_deletions(&mut self, cx: &mut EventContext<'_>, proposals: &mut Proposals) {
+        let deleted = self.shared.readers.iter().filter(|(topic, _)| cx.machine.topics().get(**topic).is_none());
+        let ids: BTreeSet<Arc<str>> = deleted.flat_map(|(_, ids)| ids).cloned().collect_tree();
+        ids.iter().for_each(|id| self.with(cx, proposals, id, |it| it.drop_deleted_topics()));
+    }
+
     /// Ends the locks on records that an atomic write has settled, whichever member holds them.
     pub(super) fn jobs_settled(&mut self, cx: &mut EventContext<'_>, proposals: &mut Proposals, acks: &[JobAck]) {
         for of_queue in acks.chunk_by(|one, next| (&one.group, one.of) == (&next.group, next.of)) {
@@ -212,9 +228,8 @@ impl Queues {
     }
 
     /// Returns whether an id is that of a share group, or is about to be.
-    pub(super) fn owns(&self, cx: &EventContext<'_>, id: &str) -> bool {
-        let is_coming = |group: &Group| !group.members.is_empty() || group.resets > 0;
-        cx.machine.share_groups().get(id).is_some() || self.groups.get(id).is_some_and(is_coming)
+    pub(super) fn owns(&self, machine: &Machine, id: &str) -> bool {
+        machine.share_groups().get(id).is_some() || self.groups.get(id).is_some_and(Group::reserves_id)
     }
 
     /// Returns the estimate of the memory of all groups.

@@ -14,7 +14,7 @@ fn due_ms(holds: &Holds) -> Option<u64> {
 
 impl ShareHandler<'_, '_> {
     pub fn run_timers(&mut self) {
-        let (now_ms, topics) = (self.now_ms, self.cx.machine.topics());
+        let now_ms = self.now_ms;
         let expired = self.group.members.extract_if(.., |_, member| member.expires_ms <= now_ms).count();
         self.group.epoch = self.group.epoch.saturating_add((expired > 0).into());
         self.end_sessions(|group, session| {
@@ -28,7 +28,6 @@ impl ShareHandler<'_, '_> {
             }
         }
         due.into_iter().for_each(|id| self.advance(id));
-        self.unwatch(|topic| topics.get(topic).is_none());
         self.recount();
         let group = &*self.group;
         let members = group.members.values().map(|member| member.expires_ms);

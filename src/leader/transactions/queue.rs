@@ -14,6 +14,7 @@ use crate::leader::outbox::Outbox;
 use crate::leader::outbox::flush::FlushHandler;
 use crate::leader::produce::Produces;
 use crate::leader::proposals::Proposals;
+use crate::leader::queues::Queues;
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::leader::{EventContext, LeaderSettings, LeaderStats};
 use crate::state::Machine;
@@ -28,6 +29,7 @@ pub(in crate::leader) struct TransactionHandler<'a> {
     pub outbox: &'a mut Outbox,
     pub expiry: &'a mut Expiry,
     pub stats: &'a mut LeaderStats,
+    pub queues: &'a Queues,
     pub settings: &'a LeaderSettings,
 }
 

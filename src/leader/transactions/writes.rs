@@ -123,7 +123,7 @@ impl TransactionHandler<'_> {
         }
         let mut parts = Vec::with_capacity(request.offsets.len());
         for write in request.offsets {
-            let part = check_offset(cx.machine, metadata_max, &group, &write);
+            let part = check_offset(cx.machine, self.queues, metadata_max, &group, &write);
             parts.push(part);
             if part.is_ok() {
                 let offset = StagedOffset { write, member: request.member.clone(), stamp };

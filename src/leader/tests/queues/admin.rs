@@ -83,8 +83,7 @@ fn the_id_of_another_kind_of_group_cannot_become_that_of_a_share_group() {
 
 #[test]
 fn the_id_of_a_share_group_is_refused_to_other_kinds_until_the_group_is_deleted() {
-    let once_created = JOINS.into_iter().chain(COMMITS).map(|it| (it, true));
-    for ((line, refusal), is_applied) in once_created.chain(JOINS.map(|it| (it, false))) {
+    for ((line, refusal), is_applied) in JOINS.into_iter().chain(COMMITS).flat_map(|it| [(it, false), (it, true)]) {
         for (mut player, request) in beginnings() {
             let actions = asked(&mut player, request.into());
             player.keep(&actions);
@@ -105,5 +104,19 @@ fn the_id_of_a_share_group_is_refused_to_other_kinds_until_the_group_is_deleted(
             let told = player.play("apply all") + &player.play(line) + &player.play("apply all");
             assert!(!told.contains(refusal), "{line}: {told}");
         }
+    }
+}
+
+#[test]
+fn a_first_entry_in_flight_reserves_the_id_after_its_member_has_left() {
+    for is_applied in [true, false] {
+        let mut rig = Rig::without_group();
+        rig.send(A, heartbeat(A, 0));
+        rig.time_out();
+        rig.send(A, heartbeat(A, -1));
+        assert!(rig.leader.queues.owns(&rig.machine, "g"));
+        let end = if is_applied { Rig::apply_all } else { Rig::discard };
+        end(&mut rig);
+        assert_eq!((rig.leader.queues.owns(&rig.machine, "g"), rig.leader.queues.bytes()), (is_applied, 0));
     }
 }

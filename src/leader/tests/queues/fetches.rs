@@ -1,6 +1,9 @@
 //! Which fetch gets which records, when it is woken, and what it writes.
 
 use super::*;
+use crate::leader::Leader;
+use crate::leader::request::Request;
+use crate::state::command::{ConfigChange, ConfigResource};
 
 #[test]
 fn a_fetch_whose_acknowledgements_free_the_locks_does_not_sit_out_its_wait() {
@@ -31,6 +34,44 @@ fn whatever_makes_room_for_a_lock_wakes_a_waiting_fetch() {
         rig.apply_all();
         assert_eq!(rig.records(poll), [(100..101, 1)], "event {number}");
     }
+}
+
+#[test]
+fn a_higher_default_limit_on_locks_wakes_a_waiting_fetch() {
+    let mut rig = Rig::new(&[], 3_000);
+    rig.fetch(A, 3_000);
+    let poll = rig.poll(B, 100);
+    assert!(rig.waits(poll));
+    let (name, value) = ("group.share.partition.max.record.locks".into(), Some("2001".into()));
+    rig.write(Command::AlterConfigs(vec![ConfigChange { resource: ConfigResource::Broker, name, value }]));
+    rig.event(Leader::follow_cluster);
+    assert_eq!(rig.records(poll), [(2_000..2_001, 1)]);
+}
+
+#[test]
+fn the_deletion_of_a_topic_ends_its_fetches_at_any_step_and_no_others() {
+    let mut rig = Rig::new(&[], 2);
+    let other = rig.session(4, Vec::new(), Some(ShareFetch { partitions: vec![OUTPUTS], ..rig.wanted(1, HOUR_MS) }));
+    rig.fetch(A, 1);
+    let (reading, waiting) = (rig.poll(B, 1), rig.poll(C, 1));
+    rig.submit(0, Request::DeleteTopics(vec![JOBS.topic]));
+    let writing = rig.session(A, vec![(JOBS, vec![(0..1, Ack::Accept)])], Some(rig.wanted(1, HOUR_MS)));
+    rig.apply_all();
+    assert_eq!([reading, waiting, writing].map(|poll| rig.records(poll).len()), [0; 3]);
+    assert!(rig.waits(other));
+}
+
+#[test]
+fn a_last_attempt_in_a_deleted_topic_does_not_keep_other_records_from_its_worker() {
+    let mut rig = Rig::new(&[TWO_ATTEMPTS, "share.auto.offset.reset=earliest"], 1);
+    rig.produce(OUTPUTS, 1);
+    rig.fetch(A, 1);
+    rig.ack(A, 0..1, Ack::Release).unwrap();
+    assert_eq!(rig.fetch(A, 1), [(0..1, 2)]);
+    rig.partitions = vec![OUTPUTS];
+    assert_eq!(rig.fetch(A, 1), []);
+    rig.submit(0, Request::DeleteTopics(vec![JOBS.topic]));
+    assert_eq!(rig.fetch(A, 1), [(0..1, 1)]);
 }
 
 #[test]

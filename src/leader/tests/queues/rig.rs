@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::*;
-use crate::leader::request::{AtomicWrite, Caller};
+use crate::leader::request::{AtomicWrite, Caller, Request};
 use crate::leader::{Action, Leader, LeaderSettings, Ticket};
 use crate::state::Machine;
 use crate::state::command::atomic::Writes;
@@ -230,7 +230,7 @@ impl Rig {
 
 /// Requests whose entries stay in flight, and their responses.
 impl Rig {
-    fn submit(&mut self, connection: u64, request: QueueRequest) -> Token {
+    pub fn submit(&mut self, connection: u64, request: impl Into<Request>) -> Token {
         self.last_token += 1;
         let (token, caller) =
             (Token(self.last_token), Caller { connection: ConnectionId(connection), ..Caller::this_node() });
