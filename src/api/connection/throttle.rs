@@ -17,7 +17,9 @@ const DEBT_MAX: Duration = Duration::from_secs(3_600);
 /// The longest pause after one response. A longer debt continues after the next one.
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
 /// As in Kafka, a fetch returns the quota of this many seconds at most, or one batch.
-const FETCH_SECONDS_MAX: f64 = 10.0;
+pub(in crate::api) const FETCH_SECONDS_MAX: f64 = 10.0;
+/// A ShareFetch returns less. Its locks run during the pause, which pays for one fetch of every worker of the quota.
+pub(in crate::api) const SHARE_FETCH_SECONDS_MAX: f64 = 0.5;
 /// The most debts that are kept. Further clients share one debt for each kind of quota.
 const DEBTS_MAX: usize = 20_000;
 
@@ -96,17 +98,18 @@ impl Throttle {
 }
 
 /// Returns the most bytes that a client's quota lets one fetch return.
-pub(in crate::api) fn fetch_bytes_max(api: &Api, caller: &Caller) -> usize {
+pub(in crate::api) fn fetch_bytes_max(api: &Api, caller: &Caller, seconds: f64) -> usize {
     let security = Some(api.security()).filter(|security| !security.quotas.entities.is_empty());
     let quota =
         security.and_then(|it| it.quotas.of_principal(QuotaKind::Consume, &caller.principal, &caller.client_id));
-    quota.map_or(usize::MAX, |(_, rate)| (rate * FETCH_SECONDS_MAX) as usize)
+    quota.map_or(usize::MAX, |(_, rate)| (rate * seconds) as usize)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::state::security::Name;
+    use crate::types::settings::group::GroupDefaults;
 
     #[test]
     fn a_quota_allows_one_burst_and_throttles_the_excess_at_its_rate() {
@@ -117,6 +120,19 @@ mod tests {
         assert_eq!(debts.charge(&quota, 0.0, start + ms(1_500)), ms(500));
         assert_eq!(debts.charge(&quota, 1_500.0, start + ms(60_000)), ms(500), "idle time earns one burst only");
         assert_eq!(debts.charge(&quota, f64::MAX, start + ms(60_000)), DEBT_MAX - BURST);
+    }
+
+    #[test]
+    fn fifty_workers_of_one_quota_pause_for_less_than_a_default_lock() {
+        let (mut debts, mut resumes) = (Debts::default(), [Instant::now(); 50]);
+        let quota = (QuotaKind::Consume, Entity::default(), 1_000.0);
+        let lock = Duration::from_millis(GroupDefaults::default().share(&BTreeMap::new()).lock_ms);
+        for _ in 0..500 {
+            let next = resumes.iter_mut().min().unwrap();
+            let pause = debts.charge(&quota, quota.2 * SHARE_FETCH_SECONDS_MAX, *next);
+            assert!(pause < lock, "{pause:?}");
+            *next += pause;
+        }
     }
 
     #[test]

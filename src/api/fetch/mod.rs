@@ -40,6 +40,7 @@ use kafka_protocol::messages::{ApiKey, FetchRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::connection::lockstep::Hold;
+use super::connection::throttle::{FETCH_SECONDS_MAX, fetch_bytes_max};
 use super::view::{PartitionRole, View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, errors, metrics};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
@@ -135,7 +136,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
 
 /// Returns the request's limits, within those of the node and of the client's quota.
 fn limits(call: &Call<'_>, request: &FetchRequest, reads_here: bool, began: Instant) -> Fetch {
-    let allowed = super::connection::throttle::fetch_bytes_max(call.api, call.caller);
+    let allowed = fetch_bytes_max(call.api, call.caller, FETCH_SECONDS_MAX);
     let wait_max = Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(allowed);
     Fetch {

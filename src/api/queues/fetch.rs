@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::exchange::{Exchange, PAUSE};
 use super::records::{self, Limits};
 use crate::api::connection::share_sessions::SessionKey;
-use crate::api::connection::throttle::fetch_bytes_max;
+use crate::api::connection::throttle::{SHARE_FETCH_SECONDS_MAX, fetch_bytes_max};
 use crate::api::context::refused;
 use crate::api::{Api, Call, Encoded, Malformed, Reply};
 use crate::config::limits::FETCH_WAIT_MS_MAX;
@@ -59,7 +59,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let number = |given: i32| u64::try_from(given).unwrap_or(0);
     let wait_ms_max = if partitions.is_empty() { PAUSE.as_millis() as i32 } else { FETCH_WAIT_MS_MAX };
     let (wait_ms, records_max) = (number(request.max_wait_ms.min(wait_ms_max)), number(request.max_records));
-    let bytes_max = (number(request.max_bytes) as usize).min(BYTES_MAX).min(fetch_bytes_max(call.api, call.caller));
+    let allowed = fetch_bytes_max(call.api, call.caller, SHARE_FETCH_SECONDS_MAX);
+    let bytes_max = (number(request.max_bytes) as usize).min(BYTES_MAX).min(allowed);
     let limits = Limits { bytes_min: bytes_max.min(number(request.min_bytes) as usize), bytes_max, records_max };
     let ((group, member), acks) = (key.clone(), exchange.take_acks());
     let first = move |located| -> Request {
