@@ -1,9 +1,12 @@
-"""Tests how stages are selected, reported and resumed."""
+"""Tests how stages are selected, reported and resumed, and how tests get their ports."""
 
 import os
 import re
+import sys
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import ROOT, attempt
+from harness.case import PORTS
 from pytest import fixture, mark
 
 pytestmark = [mark.stage("runner"), mark.gate]
@@ -20,6 +23,13 @@ from pytest import mark
 ])
 def test(line, size):
     shell(line.format(**vars(size)))
+"""
+CASES = """
+from harness import Case
+
+for _ in range(50):
+    with Case("", None) as case:
+        print(*case.ports(5))
 """
 
 
@@ -53,3 +63,12 @@ def test_a_failed_run_resumes_and_a_complete_run_starts_again(runner, tmp_path):
 def test_a_mistake_is_named_before_any_stage_runs(runner, flags, error):
     run = runner(f"--only a {flags}")
     assert run.returncode and not run.stdout and re.search(error, run.stderr), run
+
+
+def test_no_process_gets_the_ports_of_an_ended_test_even_at_the_end_of_the_range(tmp_path):
+    (tmp_path / f"katomic-test-next-port-{os.getuid()}").write_text(str(PORTS[-100]))
+    variables = os.environ | {"TMPDIR": str(tmp_path)}
+    with ThreadPoolExecutor(2) as pool:
+        runs = list(pool.map(lambda _: attempt(sys.executable, "-c", CASES, env=variables), range(3)))
+    ports = {int(port) for run in runs for port in run.stdout.split()}
+    assert len(ports) == 3 * 50 * 5 and max(ports) < PORTS.stop + 5, runs

@@ -1,9 +1,11 @@
 """One test's folder, ports and processes."""
 
 import contextlib
-import random
+import fcntl
+import os
 import socket
 import sys
+import tempfile
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -12,14 +14,28 @@ from .processes import COMPAT, Process
 from .waiting import Failure, T, until
 
 HOST = "127.0.0.1"
-# Below those of the shell scripts, and those that the kernel gives to outgoing connections.
-PORTS = range(5000, 7000)
+# Below those of the wire tests and the shell scripts, and those that the kernel gives to outgoing connections.
+PORTS = range(1024, 7000)
 # Kafka's controllers listen this far above its brokers.
 CONTROLLER_OFFSET = 1000
 
 
 def addresses(ports: Sequence[int]) -> str:
     return ",".join(f"{HOST}:{port}" for port in ports)
+
+
+def next_ports(count: int) -> list[int]:
+    """A client that a test leaves open keeps reconnecting, and must not reach a later test's node.
+
+    So all processes share one counter, and a port returns only after all others have had their turn.
+    """
+    counter = Path(tempfile.gettempdir(), f"katomic-test-next-port-{os.getuid()}")
+    with counter.open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        first = int(counter.read_text() or 0)
+        first = first if first in PORTS else PORTS.start
+        counter.write_text(str(first + count))
+    return list(range(first, first + count))
 
 
 class Case(contextlib.ExitStack):
@@ -45,8 +61,8 @@ class Case(contextlib.ExitStack):
 
     def ports(self, count: int = 1) -> list[int]:
         """Returns consecutive free ports. An abstract socket for each keeps other tests off it while it is unbound."""
-        for first in random.SystemRandom().sample(PORTS, len(PORTS)):
-            ports = list(range(first, first + count))
+        for _ in PORTS:
+            ports = next_ports(count)
             with contextlib.suppress(OSError), contextlib.ExitStack() as claims:
                 for port in *ports, *(port + CONTROLLER_OFFSET for port in ports):
                     claims.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0katomic-test-port-{port}")
