@@ -20,6 +20,7 @@ mod site;
 mod topic_restore;
 #[path = "../../../src/sim/walk/mod.rs"]
 mod walk;
+mod workers;
 
 use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -173,6 +173,15 @@ impl Cluster for Site {
 
     fn use_clients(&mut self) {
         self.give_residents_a_turn();
+        self.give_workers_a_turn(false);
+    }
+
+    fn empty_queues(&mut self) {
+        self.give_workers_a_turn(true);
+    }
+
+    fn check_queues(&mut self) {
+        self.check_workers(None);
     }
 
     fn change_link(&mut self, state: Option<LinkStep>, step: LinkStep) {
@@ -282,6 +291,7 @@ impl Cluster for Site {
         }
         let contents = partitions.iter().map(|of| (*of, self.content(SPARE, *of))).collect();
         self.use_registry(&[SPARE], false);
+        self.check_workers(Some(SPARE));
         self.machines[SPARE].erase();
         Ok(contents)
     }

@@ -10,6 +10,7 @@ use super::load::Load;
 use super::residents::Residents;
 use super::schemas::Schemas;
 use super::walk::MACHINES;
+use super::workers::Workers;
 use crate::client::Client;
 use crate::harness::http::page_of;
 use crate::harness::{Katomic, Machine, Node, chosen_binary, found, http, katomic, port};
@@ -33,6 +34,7 @@ pub struct Site {
     /// The source of the link, which an earlier release does not have either.
     pub source: Option<Mock>,
     pub residents: Option<Residents>,
+    pub workers: Option<Workers>,
     pub notes: Vec<String>,
 }
 
@@ -67,6 +69,7 @@ impl Site {
             schemas: None,
             source: None,
             residents: None,
+            workers: None,
             notes: Vec::new(),
         }
     }

@@ -34,7 +34,7 @@ pub(super) fn await_letters(client: &mut Client, topic: &str, count: usize) -> V
 }
 
 /// Returns the offsets that letters are about.
-pub(super) fn origins(letters: &[Record]) -> Vec<i64> {
+pub fn origins(letters: &[Record]) -> Vec<i64> {
     letters.iter().flat_map(headers).filter_map(|it| it.strip_prefix("__dlq.errors.offset=")?.parse().ok()).collect()
 }
 

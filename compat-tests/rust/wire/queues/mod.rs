@@ -6,7 +6,7 @@ mod failover;
 mod gaps;
 mod groups;
 mod jobs;
-mod letters;
+pub mod letters;
 mod limits;
 mod moves;
 mod reading;

@@ -89,6 +89,16 @@ impl Worker {
             assert!(E::try_from_code(response.error_code).is_none_or(|error| error.is_retriable()), "{response:?}");
             Some((response.member_epoch, response.assignment?.topic_partitions.pop()?))
         });
+        Self::joined(client, request, member_epoch, assigned)
+    }
+
+    /// Returns the member whose first heartbeat got this epoch and this assignment.
+    pub fn joined(
+        client: Client,
+        request: m::ShareGroupHeartbeatRequest,
+        member_epoch: i32,
+        assigned: m::share_group_heartbeat_response::TopicPartitions,
+    ) -> Self {
         let (group, member, topic_id, partitions) =
             (request.group_id, request.member_id, assigned.topic_id, assigned.partitions);
         Self {
