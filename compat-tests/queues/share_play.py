@@ -67,23 +67,25 @@ class Play:
             self.held[who].update(ours)
             self.counts["equal fetches"] += 1
         else:
-            self.counts[self.rule_for(who, ours, kafkas, None if mode else count)] += 1
-            self.sweep(who, ours, kafkas)
+            # A record's first delivery in the sweep is the attempt that it was waiting for.
+            highest = max(dict(reversed(self.sweep(who, ours, kafkas))).values())
+            self.counts[self.rule_for(who, ours, kafkas, None if mode else count, highest)] += 1
 
-    def rule_for(self, who: int, ours: Deliveries, kafkas: Deliveries, soft_limit: int | None) -> str:
+    def rule_for(self, who: int, ours: Deliveries, kafkas: Deliveries, soft_limit: int | None, highest: int) -> str:
         """Names the rule of the manual by which one fetch may end earlier than the other."""
         shorter, longer = sorted([ours, kafkas], key=len)
         expect("the first records of a fetch", longer[: len(shorter)], shorter)
         counts = [count for _, count in longer]
         if shorter is ours and self.limit in (counts[: len(ours) + 1] if ours else self.held[who].values()):
             return "Last attempts"
-        if shorter is kafkas and max(counts) > (self.limit + 1) // 2:
+        # Kafka also stops before the neighbours of such a record, which itself need not be in either fetch.
+        if shorter is kafkas and highest > (self.limit + 1) // 2:
             return "Last attempts"
         if soft_limit and len(shorter) >= soft_limit and max(counts) > 1:
             return "Batches"
         raise Failure(f"no rule explains {ours} instead of {kafkas}")
 
-    def sweep(self, who: int, ours: Deliveries, kafkas: Deliveries) -> None:
+    def sweep(self, who: int, ours: Deliveries, kafkas: Deliveries) -> Deliveries:
         """Brings both brokers to one state: settles what a fetch got, and then all that is available. However the
         records are spread over fetches, each must have the same deliveries."""
         salt = self.random.random()
@@ -100,6 +102,7 @@ class Play:
         ours = work(self.ours.members[who], ours, 0)
         self.history.append(f"sweep: {ours}")
         expect("the deliveries", ours, work(self.kafka.members[who], kafkas, len(ours)))
+        return ours
 
     def draw_acks(self, who: int, verdicts: list[int]) -> Acks:
         batches: list[tuple[int, int, list[int]]] = []

@@ -84,7 +84,7 @@ pub trait Cluster {
     /// Gives a turn to the clients that live through all steps, and checks their records. The simulated load does so
     /// all the time.
     fn use_clients(&mut self) {}
-    /// Waits until every job is settled, and every dead letter written. Only the simulated load has queue workers.
+    /// Waits until every job is settled, and every dead letter written.
     fn empty_queues(&mut self) {}
     /// Checks the leader's queues and dead letters.
     fn check_queues(&mut self) {}
