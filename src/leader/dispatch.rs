@@ -112,14 +112,13 @@ impl Leader {
                 self.offsets.commits.settled(&group, ticket);
                 self.answer_fetches(cx, Fetches::Retry);
             }
-            Purpose::Topics(token) => {
+            Purpose::Topics(_) | Purpose::LateTopics => {
                 let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.follow_topics(cx, &results);
-                cx.reply_applied(token, Response::Topics(results));
-            }
-            Purpose::LateTopics => {
-                let Outcome::Topics(results) = outcome else { unreachable!("the outcome matches the command") };
-                self.follow_topics(cx, &results);
+                self.groups.follow_topics(cx.machine, &results);
+                self.queues.follow_deletions(cx, &mut self.proposals);
+                if let Purpose::Topics(token) = purpose {
+                    cx.reply_applied(token, Response::Topics(results));
+                }
             }
             Purpose::Records(token) => {
                 let Outcome::Trimmed(results) = outcome else { unreachable!("the outcome matches the command") };
@@ -139,7 +138,8 @@ impl Leader {
             Purpose::Link(token) => {
                 let Outcome::Link(result, topics) = outcome else { unreachable!("the outcome matches the command") };
                 if !topics.is_empty() {
-                    self.follow_topics(cx, &topics.into_iter().map(Ok).collect::<Vec<_>>());
+                    self.groups.follow_topics(cx.machine, &topics.into_iter().map(Ok).collect::<Vec<_>>());
+                    self.queues.follow_deletions(cx, &mut self.proposals);
                 }
                 if let Some(token) = token {
                     cx.reply_applied(token, Response::Link(result));

@@ -11,7 +11,7 @@ use super::request::ClientKey;
 use super::transactions::replicated::AfterStep;
 use super::{EventContext, Leader, Ticket};
 use crate::state::command::Outcome;
-use crate::types::{LogIndex, Refusal, TopicId};
+use crate::types::LogIndex;
 
 impl Leader {
     /// Aborts the transactions of expelled members, updates outbox workers and logs group changes. Must follow every
@@ -26,12 +26,6 @@ impl Leader {
             self.outbox_handler().update_workers(cx, &group);
         }
         self.group_handler().log_groups(cx);
-    }
-
-    /// Follows topics that were created, grown or deleted.
-    pub(super) fn follow_topics(&mut self, cx: &mut EventContext<'_>, results: &[Result<TopicId, Refusal>]) {
-        self.groups.follow_topics(cx.machine, results);
-        self.queues.follow_deletions(cx, &mut self.proposals);
     }
 
     /// Retries the waiting OffsetFetches, if a change affects them.
