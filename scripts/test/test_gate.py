@@ -29,15 +29,15 @@ def test_debug_build(binary):
     shell("", binary, "--version")
 
 
+# The JVMs and nodes of other stages would starve the clusters that these tests run in real time.
+@mark.alone
 @mark.stage("tests", only=("", "testing:: public_paths"))
 @mark.needs("jq", "openssl")
 @mark.budget(1080)
-def test_the_readmes_test_command(size, capfd):
+def test_the_readmes_test_command(size):
     # Many tests wait for timeouts, so more threads than cores keep the machine busy.
     threads = len(os.sched_getaffinity(0)) + 2
-    # Of a stage that runs beside others, only standard error can show progress.
-    with capfd.disabled():
-        shell(f"cargo test --locked --lib --test wire --no-fail-fast -- --test-threads={threads} {size.only} >&2")
+    shell(f"cargo test --locked --lib --test wire --no-fail-fast -- --test-threads={threads} {size.only}")
 
 
 @mark.stage("clients-short", case=("", "txn_commit"))
