@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages::{self as m, TopicName};
 use serde_json::Value;
 
-use super::http::{has_status, json_page};
+use super::http::{has_status, json_page, page_of, series};
 use super::{Machine, Node, found, is_foreign, katomic, port, until};
 use crate::client::{Client, fresh};
 use crate::requests::{creation_of, init_of, new_topic};
@@ -14,6 +14,12 @@ use crate::requests::{creation_of, init_of, new_topic};
 const TIMED_OUT: i16 = 7;
 const ALREADY_EXISTS: i16 = 36;
 const NOT_CONTROLLER: i16 = 41;
+
+fn has_latest_level(node: &Machine) -> bool {
+    let page = page_of(&node.admin, "/metrics").unwrap_or_default().1;
+    series(&page, "katomic_feature_level")
+        .is_some_and(|it| Some(it) == series(&page, "katomic_feature_level_supported"))
+}
 
 /// Three nodes with ids 1 to 3, in racks r1 to r3.
 pub struct Cluster {
@@ -35,6 +41,9 @@ impl Cluster {
         cluster.await_leader();
         // A node that still replays its log refuses what an operator asks of it.
         until("every node serves", || cluster.nodes.iter().all(|node| has_status(&node.admin, "ready")));
+        if !settings.iter().any(|setting| setting.starts_with("katomic.feature.level.max")) {
+            until("the feature level has risen", || cluster.nodes.iter().all(has_latest_level));
+        }
         Some(cluster)
     }
 

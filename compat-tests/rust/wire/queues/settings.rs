@@ -94,32 +94,31 @@ fn groups_and_topics_in_one_alter_configs_request_succeed_or_fail_separately() {
 #[test]
 fn a_consumer_group_keeps_its_own_heartbeat_interval_and_session_timeout_under_a_new_leader() {
     let Some(cluster) = Cluster::start(&["group.consumer.min.heartbeat.interval.ms=100"]) else { return };
-    let leader = cluster.await_leader();
-    let (topic, next) = (cluster.topic_by(leader), leader % 3 + 1);
+    let (topic, next) = (cluster.topic_by(1), cluster.await_leader() % 3 + 1);
     let client = &mut cluster.connect(next).unwrap();
-    assert_eq!(set(client, BROKER, "", "group.consumer.min.session.timeout.ms=500"), 0);
-    let join = |node: usize, group: &str| {
+    until("the bound is lowered", || set(client, BROKER, "", "group.consumer.min.session.timeout.ms=500") == 0);
+    let join = |group: &str| {
         let request = m::ConsumerGroupHeartbeatRequest::default()
             .with_group_id(text(group).into())
             .with_member_id(fresh("member"))
             .with_rebalance_timeout_ms(30_000)
             .with_subscribed_topic_names(Some(vec![topic.clone()]))
             .with_topic_partitions(Some(Vec::new()));
-        let joined = || cluster.connect(node)?.ask(&request, 1).filter(|it| it.error_code == 0);
+        let joined = || cluster.connect(cluster.leader()?)?.ask(&request, 1).filter(|it| it.error_code == 0);
         found("the member joins", joined).heartbeat_interval_ms
     };
-    assert_eq!([join(leader, "quick"), join(leader, "other")], [5_000, 5_000]);
+    assert_eq!([join("quick"), join("other")], [5_000, 5_000]);
     let quick = "consumer.heartbeat.interval.ms=100 consumer.session.timeout.ms=500";
-    until("the feature level has risen", || set(client, GROUP, "quick", quick) == 0);
-    assert!(described(client, "quick", "consumer.session.timeout.ms").starts_with("500/8"));
+    until("the settings are stored", || set(client, GROUP, "quick", quick) == 0);
+    until("the follower has them", || described(client, "quick", "consumer.session.timeout.ms").starts_with("500/8"));
 
     // One member's session starts when the group is loaded, and the other's with its heartbeat.
-    cluster.transfer(leader, next);
-    assert_eq!(join(next, "quick"), 100);
+    cluster.transfer(next, next);
+    assert_eq!(join("quick"), 100);
     let groups = vec![text("quick").into(), text("other").into()];
     let request = m::ConsumerGroupDescribeRequest::default().with_group_ids(groups);
     until("only the members of one group are expelled", || {
-        let response = cluster.connect(next).and_then(|mut client| client.ask(&request, 0));
+        let response = cluster.connect(cluster.await_leader()).and_then(|mut client| client.ask(&request, 0));
         response.is_some_and(|it| it.groups.iter().map(|group| group.members.len()).eq([0, 1]))
     });
 }
