@@ -15,7 +15,7 @@
 # Schemas are written to `_schemas` as by an external registry below level 2, and then through the built-in one.
 # After each step, every upgraded node must serve every schema under its id.
 # Send order must be refused below level 2. From then on the group member's output has it, and each step repeats all
-# atomic writes so far, which their receipts must answer.
+# atomic writes so far, which their receipts must answer. The status page must show records only once a setting says so.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

@@ -17,7 +17,7 @@ use crate::sasl::basic::{self, Password, Passwords};
 use crate::sasl::{self, scram};
 use crate::state::security::rules::Rules;
 use crate::tls::Tls;
-use crate::types::acl::USER_PREFIX;
+use crate::types::acl::{SECOND_NAME, USER_PREFIX};
 
 /// The paths that probes and Prometheus use without a login.
 const ALWAYS_OPEN: [&str; 4] = ["/metrics", "/public_metrics", "/v1/status/ready", "/v1/status/live"];
@@ -26,6 +26,8 @@ const FOR_OUTAGES: [&str; 2] = ["/v1/cluster/status", "/v1/cluster/health_overvi
 /// How long a request waits for this node to catch up.
 const CURRENT_WITHIN: Duration = Duration::from_secs(2);
 const CURRENT_POLL: Duration = Duration::from_millis(20);
+pub(super) const OUTDATED: &str =
+    "this node is starting, lags or has no leader, so it does not know who may do this; try again, or another node";
 
 /// The security settings of the admin port. The default is an open port.
 #[derive(Clone, Debug, Default)]
@@ -50,20 +52,18 @@ pub(crate) struct AdminSecurity {
 #[derive(Clone)]
 pub(super) struct Visitor {
     pub settings: Arc<AdminSecurity>,
-    log: Option<Log>,
-    peer: Peer,
+    pub log: Option<Log>,
+    pub peer: Peer,
     password: Option<(String, Password)>,
 }
 
-fn unauthorized(why: &str) -> Response {
+pub(super) fn unauthorized(why: &str) -> Response {
     let challenge = [(header::WWW_AUTHENTICATE, basic::CHALLENGE)];
     (challenge, refused(StatusCode::UNAUTHORIZED, why)).into_response()
 }
 
 fn outdated() -> Response {
-    let why =
-        "this node is starting, lags or has no leader, so it does not know who may do this; try again, or another node";
-    refused(StatusCode::SERVICE_UNAVAILABLE, why).into_response()
+    refused(StatusCode::SERVICE_UNAVAILABLE, OUTDATED).into_response()
 }
 
 impl Visitor {
@@ -79,7 +79,7 @@ impl Visitor {
         self.log.as_ref().is_some_and(|log| log.is_current() && (may_lack_users || has_users(log)))
     }
 
-    async fn becomes_current(&self, needs_users: bool) -> bool {
+    pub async fn becomes_current(&self, needs_users: bool) -> bool {
         let began = Instant::now();
         while self.log.is_some() && !self.is_current(needs_users) && began.elapsed() < CURRENT_WITHIN {
             tokio::time::sleep(CURRENT_POLL).await;
@@ -99,6 +99,30 @@ impl Visitor {
         self.peer.principal.as_ref().is_some_and(|principal| rules.is_superuser(principal))
     }
 
+    pub fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    async fn is_password(&self, user: &str, password: Password) -> bool {
+        let stored = |log: &Log| log.read(|machine| Some(machine.security().users.get(user)?.credentials.clone()));
+        self.settings.passwords.accepts(user, password, self.log.as_ref().and_then(stored)).await
+    }
+
+    async fn fail_login(&self, user: &str) {
+        sasl::report_failure(basic::MECHANISM, user, &self.peer.address.ip().to_string(), scram::WRONG_PASSWORD);
+        tokio::time::sleep(basic::FAILURE_DELAY).await;
+    }
+
+    /// Returns the principal that the request's password proves.
+    pub async fn user(&self) -> Option<String> {
+        let (user, password) = self.password.clone()?;
+        if self.is_password(&user, password).await && !user.contains(SECOND_NAME) {
+            return Some(format!("{USER_PREFIX}{user}"));
+        }
+        self.fail_login(&user).await;
+        None
+    }
+
     /// Returns the refusal unless the client proves to be a superuser.
     pub async fn unless_superuser(&self) -> Option<Response> {
         let (is_current, rules) = (self.is_current(true), self.rules());
@@ -111,19 +135,12 @@ impl Visitor {
             }
             None => return Some(unauthorized("this needs the name and the password of a superuser")),
         };
-        let stored = |log: &Log| log.read(|machine| Some(machine.security().users.get(&user)?.credentials.clone()));
-        match self.settings.passwords.accepts(&user, password, self.log.as_ref().and_then(stored)).await {
+        match self.is_password(&user, password).await {
             true if rules.super_users.contains(&format!("{USER_PREFIX}{user}")) => None,
             _ if !is_current => Some(outdated()),
             true => forbidden("the user is not in super.users"),
             false => {
-                sasl::report_failure(
-                    basic::MECHANISM,
-                    &user,
-                    &self.peer.address.ip().to_string(),
-                    scram::WRONG_PASSWORD,
-                );
-                tokio::time::sleep(basic::FAILURE_DELAY).await;
+                self.fail_login(&user).await;
                 Some(unauthorized(scram::WRONG_PASSWORD))
             }
         }

@@ -9,7 +9,7 @@
 //! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership` | see [`cluster`] |
 //! | `/v1/brokers/{id}/decommission`, `/v1/brokers/{id}/maintenance` | see [`cluster`] |
 //! | `/` | a status page: nodes, topics, groups, open transactions and the latest entries; see [`page`] |
-//! | `/v1/overview`, `/v1/overview/{nodes,search,topic,group,subject,entries}` | that page's data as JSON |
+//! | `/v1/overview` and below | that page's data as JSON |
 //! | `/v1/config/log_level`, `/v1/config/log_level/{module}` | log levels; see [`loggers`] |
 //! | `/v1/config/reload` | the result of reloading the configuration; see [`reload`] |
 //! | `/v1/maintenance` | whether this node is in maintenance, as in Redpanda |
@@ -92,16 +92,22 @@ pub async fn serve(
     state: AdminState,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    serve_secured(listener, state, (AdminSecurity::default(), tokio::sync::watch::channel(None).1), stop).await
+    let exposure = Arc::new(page::access::Exposure { setting: Some(false), ..Default::default() });
+    let sources = page::Sources { schemas: tokio::sync::watch::channel(None).1, records: Router::new(), exposure };
+    serve_secured(listener, state, (AdminSecurity::default(), sources), stop).await
 }
 
-/// Does what [`serve`] does, with TLS and logins as `security` says, and with the registry's subjects.
+/// Does what [`serve`] does, with TLS and logins as `security` says, and with subjects and records on the page.
 pub(crate) async fn serve_secured(
     listener: tokio::net::TcpListener,
     state: AdminState,
-    (security, schemas): (AdminSecurity, page::Schemas),
+    (security, sources): (AdminSecurity, page::Sources),
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
+    let lag = Arc::<page::lag::History>::default();
+    // Dropping the set ends its task.
+    let mut sampler = tokio::task::JoinSet::new();
+    sampler.spawn(page::lag::sample(state.clone(), lag.clone()));
     let router = Router::new()
         .route("/v1/config/log_level", get(loggers::filter))
         .route("/v1/config/log_level/{module}", put(loggers::set))
@@ -131,7 +137,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/partitions/local_summary", get(health::local_summary))
         .route("/v1/debug/restart_service", put(deploy::restart_service))
         .route("/v1/features/license", put(deploy::set_licence).get(limits::no_such_route))
-        .merge(page::routes().layer(axum::Extension(schemas)))
+        .merge(page::routes(sources, lag))
         .merge(link::routes())
         .merge(reload::routes())
         .fallback(limits::no_such_route)

@@ -19,7 +19,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 21] = [
+const LATER: [&str; 22] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -41,6 +41,7 @@ const LATER: [&str; 21] = [
     "katomic.registry.authorization",
     "katomic.registry.topic.protected",
     DEFAULT_TXN_ORDER,
+    "katomic.page.records",
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -133,7 +134,11 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         }
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
-        let needed = if name == DEFAULT_TXN_ORDER { 2 } else { 1 };
+        let needed = match name {
+            "katomic.page.records" => 3,
+            DEFAULT_TXN_ORDER => 2,
+            _ => 1,
+        };
         let value = settings.get(name).filter(|_| level >= needed);
         return value.ok_or_else(|| refused(&format!("it needs feature level {needed}: upgrade every node")));
     }

@@ -16,10 +16,10 @@ use crate::os::tasks::SpawnBoxed;
 /// The name of the threads.
 pub(super) const HTTP_THREAD: &str = "http";
 
-/// The running listeners. They answer 503 until `api` is set.
+/// The running listeners. They answer 503 until their `Api` is set.
 #[derive(Default)]
 pub(super) struct Http {
-    pub api: Arc<OnceLock<Api>>,
+    pub has_registry: bool,
     running: Option<(Runtime, JoinHandle<()>)>,
 }
 
@@ -29,7 +29,7 @@ impl Http {
     pub async fn start(
         config: &Config,
         security: &security::Opened,
-        views: Views,
+        (api, views): (Arc<OnceLock<Api>>, Views),
         stop: watch::Receiver<bool>,
     ) -> Result<Self, ServerError> {
         let (mut sockets, mut http) = (Vec::new(), Self::default());
@@ -46,10 +46,10 @@ impl Http {
         if sockets.is_empty() {
             return Ok(http);
         }
-        let has_registry = sockets.iter().any(|(_, listener)| listener.service == REGISTRY);
-        let registry = has_registry.then(|| Registry::start(views).map(Arc::new)).transpose()?;
+        http.has_registry = sockets.iter().any(|(_, listener)| listener.service == REGISTRY);
+        let registry = http.has_registry.then(|| Registry::start(views).map(Arc::new)).transpose()?;
         let runtime = Builder::new_multi_thread().worker_threads(2).thread_name(HTTP_THREAD).enable_all().build()?;
-        let task = runtime.spawn_boxed(crate::http::serve(sockets, http.api.clone(), registry, stop));
+        let task = runtime.spawn_boxed(crate::http::serve(sockets, api, registry, stop));
         http.running = Some((runtime, task));
         Ok(http)
     }

@@ -12,6 +12,7 @@
 mod forming;
 mod http;
 mod options;
+mod page;
 pub(crate) mod preflight;
 pub(crate) mod protections;
 mod readiness;
@@ -31,7 +32,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::admin::metrics::Exporter;
-use crate::admin::page::Schemas;
+use crate::admin::page::Sources as PageSources;
 use crate::admin::{AdminState, Modules};
 use crate::api::Api;
 use crate::config::Config;
@@ -153,7 +154,7 @@ fn end_on_panic() {
         let backtrace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
         let backtrace = backtrace.as_ref().map(tracing::field::display);
         let survives = [KAFKA_THREAD, ADMIN_THREAD, http::HTTP_THREAD, crate::http::PARSER_THREAD, crate::link::THREAD];
-        let ends = !survives.contains(&thread);
+        let ends = !survives.contains(&thread) && thread != crate::http::records::THREAD;
         let message = panic.payload_as_str().unwrap_or("(no message)");
         tracing::error!(target: FATAL, thread, place, ends_the_process = ends, backtrace, "panic: {message}");
         if ends {
@@ -174,13 +175,16 @@ async fn serve(
     let mut signals = Signals::new(reload.clone())?;
     let (stop, stopping) = watch::channel(false);
     let (rooms, (views, schemas)) = (Arc::new(OnceLock::new()), watch::channel(None));
-    let shown = (rooms.clone(), exporter, reload.clone(), schemas);
-    let admin = start_admin(&config, shown, &security, (admin_runtime, stopping.clone())).await?;
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
+    let of_admin = listen("admin", &config.admin_addr).await?.into_std()?;
     let sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
-    let mut http = http::Http::start(&config, &security, views, stopping.clone()).await?;
+    let (of_http, exposure) = (Arc::new(OnceLock::new()), page::exposure(&config, &security, &data_dir));
+    let mut http = http::Http::start(&config, &security, (of_http.clone(), views.clone()), stopping.clone()).await?;
+    let records = crate::http::records::routes(of_http.clone(), views, http.has_registry, stopping.clone());
+    let shown = (rooms.clone(), exporter, reload.clone(), PageSources { schemas, records, exposure: exposure.clone() });
+    let admin = start_admin(of_admin, shown, &security, (admin_runtime, stopping.clone()));
 
     let opening = {
         let (config, path, transport) = (config.clone(), data_dir.clone(), security.transport());
@@ -194,13 +198,13 @@ async fn serve(
     let Opened { log, reader, segments } = opened;
     let requests = resources::fit_memory(segments.clone(), reader.clone(), &config.settings);
     security.protections.check(&log).map_err(std::io::Error::other)?;
+    page::start(exposure, &config, &security, log.clone());
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
     }
     let api = options::api(&config, &log, reader, &segments).with_guard(security.guard.clone());
     enable_reload(&reload, &config.settings, &log, &api);
-    let ports = (sockets, http.api.clone());
-    let mut kafka = tokio::spawn(serve_clients(config.clone(), ports, api, security, requests, stopping));
+    let mut kafka = tokio::spawn(serve_clients(config.clone(), (sockets, of_http), api, security, requests, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
     let node = log.status().node_id;
     tracing::info!(node, kafka = addresses.join(","), admin = %config.admin_addr, data = %data_dir.display(), "serving");
@@ -225,19 +229,18 @@ async fn serve(
     outcome
 }
 
-async fn start_admin(
-    config: &Config,
-    (rooms, metrics, reload, schemas): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>, Schemas),
+fn start_admin(
+    socket: std::net::TcpListener,
+    (rooms, metrics, reload, sources): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>, PageSources),
     security: &security::Opened,
     (runtime, stopping): (&tokio::runtime::Handle, watch::Receiver<bool>),
-) -> Result<JoinHandle<std::io::Result<()>>, ServerError> {
+) -> JoinHandle<std::io::Result<()>> {
     let (connections, topics_page) = (crate::net::connections, crate::api::metrics::topics_page);
     let state = AdminState { rooms, metrics, reload, connections, topics_page };
-    let (socket, of_admin) =
-        (listen("admin", &config.admin_addr).await?.into_std()?, (security.admin.clone(), schemas));
-    Ok(runtime.spawn_boxed(async move {
+    let of_admin = (security.admin.clone(), sources);
+    runtime.spawn_boxed(async move {
         crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
-    }))
+    })
 }
 
 /// Opens the files of the security settings. Every reload reads the certificates again, even without `--config`.

@@ -43,14 +43,14 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
     ("net", &["types", "config", "api", "log", "traces", "tls"]),
     ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls"]),
-    ("http", &["types", "config", "state", "api", "read", "registry", "sasl", "tls"]),
+    ("http", &["types", "config", "state", "api", "read", "registry", "schemas", "sasl", "tls"]),
     ("client", &["types", "config", "sasl", "tls"]),
     ("link", &["types", "config", "state", "leader", "read", "registry", "api", "client"]),
     (
         "cli",
         &[
             "types", "config", "server", "wal", "segments", "log", "disk", "state", "sasl", "tls", "store", "client",
-            "link",
+            "schemas", "link",
         ],
     ),
 ];

@@ -17,6 +17,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import Failure, until
+from harness.nodes import request
 from measure import TOPIC, at_work, cluster
 from schema_ids import SchemaIds
 from upgrade import compared
@@ -251,8 +252,21 @@ class Upgrade:
         self.expect(latest, "the leader is restarted")
         if latest > 0 and self.group_aborts() > aborts:
             fail("a planned restart of the upgraded cluster aborted a transaction of the group member")
+        self.turn_records_on()
         print(f"every node has kept all {len(self.schemas.known)} schema ids", flush=True)
         return latest
+
+    def turn_records_on(self) -> None:
+        """An upgraded node shows records only with the setting, also in a development mode."""
+        path, body = f"/v1/overview/records?topic={STEPS}", '{"upsert": {"katomic.page.records": true}, "remove": []}'
+        if (statuses := {request(self.address(node, "ADMIN"), f"GET {path}")[0] for node in NODES}) != {403}:
+            fail(f"without the setting, the upgraded nodes answer a request for records with {statuses}")
+        admin = self.address(cluster("leader"), "ADMIN")
+        wait_for("records are turned on", lambda: request(admin, "PUT /v1/cluster_config", body)[0] == 200)
+        wait_for(
+            "every node shows the atomic writes",
+            lambda: all(len(self.get(node, path)["records"]) == self.receipts for node in NODES),
+        )
 
     def late_rollback(self, node: str) -> None:
         self.stop(node)

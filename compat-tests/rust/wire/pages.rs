@@ -1,7 +1,10 @@
 //! The admin port's status page and log levels, and the events that a node logs.
 
+mod commits;
 mod details;
 mod entries;
+mod lag;
+mod records;
 
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};

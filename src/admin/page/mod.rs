@@ -8,25 +8,35 @@
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
 //! | `/v1/overview/group?name=NAME&skip=N` | a group's members and settings, and its lag in each partition |
 //! | `/v1/overview/subject?name=NAME&skip=N` | a subject's versions in the schema registry |
-//! | `/v1/overview/entries?q=TEXT&before=INDEX` | the latest entries of the Raft log |
+//! | `/v1/overview/entries?q=TEXT&before=INDEX` | the latest entries of the Raft log, with inputs and outputs |
+//! | `/v1/overview/access`, `/v1/overview/login` | whether this client sees records; the second asks for a password |
+//! | `/v1/overview/lag?name=NAME` | a group's lag over time |
+//! | `/v1/overview/{records,record,schema}` | records and their schemas, from the module `http` |
 //!
 //! A list is `{"count": N, "rows": [...]}`, with a bounded number of rows. Names are query parameters, because a group
-//! can be named `..`. No route returns records, offset metadata, credentials or the values of unknown settings.
+//! can be named `..`. No route returns offset metadata, credentials or the values of unknown settings. `access.rs`
+//! decides who gets records, inputs and outputs, and lag over time.
 
+pub(crate) mod access;
+mod assets;
 mod entries;
 mod group;
+pub(super) mod lag;
 mod lists;
 mod names;
 mod share_group;
 mod subjects;
 mod topic;
 
+use std::sync::Arc;
+
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -41,11 +51,6 @@ const ROWS_MAX: usize = 100;
 /// Limits how many requests read the state or the log at once, and so the memory and CPU that open pages can take.
 static READERS: Semaphore = Semaphore::const_new(2);
 
-/// The Content-Security-Policy: only the page's inline script and style run, and it connects only to this node.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'";
-
-const PAGE: &str = concat!(include_str!("../page.html"), "<script>\n", include_str!("script.js"), "</script>\n");
-
 type Reply = (StatusCode, Json<Value>);
 type Params<T> = Result<Query<T>, QueryRejection>;
 
@@ -59,8 +64,22 @@ struct Named {
     skip: usize,
 }
 
+/// What the page gets from other modules.
+pub(crate) struct Sources {
+    pub schemas: Schemas,
+    /// The routes of records. They need a `Viewer`.
+    pub records: Router,
+    pub exposure: Arc<access::Exposure>,
+}
+
 /// Returns the routes of the page and its data.
-pub(super) fn routes() -> Router<AdminState> {
+pub(super) fn routes(Sources { schemas, records, exposure }: Sources, lag: Arc<lag::History>) -> Router<AdminState> {
+    let for_viewers = records
+        .with_state(())
+        .route("/v1/overview/lag", get(lag::lag).layer(Extension(lag)))
+        .route("/v1/overview/login", get(access::login))
+        .route_layer(from_fn_with_state(exposure.clone(), access::require_viewer));
+    let identify = from_fn_with_state(exposure, access::identify);
     Router::new()
         .route("/", get(html))
         .route("/v1/overview", get(overview))
@@ -69,12 +88,17 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/v1/overview/topic", get(topic::topic))
         .route("/v1/overview/group", get(group::group))
         .route("/v1/overview/subject", get(subjects::subject))
-        .route("/v1/overview/entries", get(entries::entries))
+        .route("/v1/overview/entries", get(entries::entries).layer(identify.clone()))
+        .route("/v1/overview/access", get(access::access).layer(identify))
+        .merge(for_viewers)
+        .layer(Extension(schemas))
+        .layer(map_response(access::keep_private))
 }
 
 /// `GET /`
 pub async fn html() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CONTENT_SECURITY_POLICY, POLICY)], PAGE)
+    let policy = (header::CONTENT_SECURITY_POLICY, assets::policy());
+    ([(header::CONTENT_TYPE, "text/html; charset=utf-8"), policy], assets::page())
 }
 
 /// `GET /v1/overview`

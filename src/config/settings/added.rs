@@ -3,7 +3,7 @@
 //! Their descriptions are in `BROKER_SETTINGS`.
 
 use super::Row;
-use super::text::Place::{Flag, Long, OneOf, Text};
+use super::text::Place::{Auto, Flag, Long, OneOf, Text};
 use crate::config::limits::RECEIPT_MS_DEFAULT;
 use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 
@@ -11,6 +11,8 @@ use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 pub(crate) const HTTP_PROXY_ADDR: &str = "katomic.http.proxy.addr";
 /// The setting behind `--advertise-pandaproxy-addr`.
 pub(crate) const HTTP_PROXY_ADVERTISED: &str = "katomic.http.proxy.advertised.addr";
+/// Whether the status page shows records.
+pub(crate) const PAGE_RECORDS: &str = "katomic.page.records";
 /// The setting behind `--schema-registry-addr`.
 pub(crate) const REGISTRY_ADDR: &str = "katomic.registry.addr";
 /// Whether topic ACLs decide the rights in the schema registry.
@@ -25,6 +27,9 @@ pub(super) const TABLE: &[Row] = &[
     (DEFAULT_TXN_ORDER, |s| OneOf(&mut s.others.added.txn_order, TXN_ORDERS)),
     (HTTP_PROXY_ADDR, |s| Text(&mut s.others.added.http_proxy_addr, 0..=4_096)),
     (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
+    ("katomic.page.commits.bytes", |s| Long(&mut s.others.added.page_commits_bytes, 0..=1 << 30)),
+    ("katomic.page.hosts", |s| Text(&mut s.others.added.page_hosts, 0..=4_096)),
+    (PAGE_RECORDS, |s| Auto(&mut s.others.added.page_records)),
     (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
     (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
     (REGISTRY_PROTECTED, |s| Flag(&mut s.others.added.registry_protected)),
@@ -37,6 +42,9 @@ pub(crate) struct Added {
     pub receipt_ms: i64,
     pub http_proxy_addr: String,
     pub http_proxy_advertised: String,
+    pub page_commits_bytes: i64,
+    pub page_hosts: String,
+    pub page_records: Option<bool>,
     pub registry_addr: String,
     pub registry_authorization: bool,
     pub registry_protected: bool,
@@ -50,6 +58,9 @@ impl Default for Added {
             receipt_ms: RECEIPT_MS_DEFAULT,
             http_proxy_addr: String::new(),
             http_proxy_advertised: String::new(),
+            page_commits_bytes: 32 << 20,
+            page_hosts: String::new(),
+            page_records: None,
             registry_addr: String::new(),
             registry_authorization: false,
             registry_protected: true,

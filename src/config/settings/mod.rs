@@ -469,6 +469,7 @@ mod tests {
             };
             match place {
                 Flag(place) => (!*place).to_string(),
+                Place::Auto(place) => (*place != Some(true)).to_string(),
                 Int(place, range) if i64::from(*place) == *range.end() => range.start().to_string(),
                 Long(place, range) if *place == *range.end() => range.start().to_string(),
                 Int(_, range) | Long(_, range) | Unset(_, range) => range.end().to_string(),

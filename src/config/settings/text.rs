@@ -9,7 +9,7 @@ use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::whole_number;
 use crate::types::trees::CollectTree;
-use Place::{Flag, Int, Long, OneOf, Secret, Text, Unset};
+use Place::{Auto, Flag, Int, Long, OneOf, Secret, Text, Unset};
 
 impl Settings {
     /// Changes one setting, by Katomic's, Kafka's or Redpanda's name. Units, letter case and spaces are forgiven.
@@ -27,6 +27,10 @@ impl Settings {
         match place {
             Flag(place) => {
                 *place = boolean::parse(value).ok_or_else(|| ConfigError::bad(key, value, "true or false"))?
+            }
+            Auto(place) if value.trim().eq_ignore_ascii_case("auto") => *place = None,
+            Auto(place) => {
+                *place = Some(boolean::parse(value).ok_or_else(|| ConfigError::bad(key, value, "auto, true or false"))?)
             }
             Int(place, range) => *place = integer(key, value, range)? as i32,
             Long(place, range) => *place = integer(key, value, range)?,
@@ -51,6 +55,7 @@ impl Settings {
         let Some(place) = copy.place(key) else { return self.others.defaults.get(key).cloned() };
         Some(match place {
             Flag(place) => place.to_string(),
+            Auto(place) => place.map_or_else(|| "auto".to_owned(), |flag| flag.to_string()),
             Int(place, _) => place.to_string(),
             Long(place, _) => place.to_string(),
             Unset(place, _) => place.as_ref()?.to_string(),
@@ -84,6 +89,8 @@ impl Settings {
 /// A reference to a setting's field, with its type and valid range.
 pub(super) enum Place<'a> {
     Flag(&'a mut bool),
+    /// A flag, or `auto`.
+    Auto(&'a mut Option<bool>),
     Int(&'a mut i32, RangeInclusive<i64>),
     Long(&'a mut i64, RangeInclusive<i64>),
     /// A number without a default.

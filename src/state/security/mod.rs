@@ -5,6 +5,7 @@ mod quotas;
 pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
+mod viewer;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ use crate::types::acl::{Acl, ScramHash};
 use crate::types::credential::Credential;
 pub use acls::{Acls, Who};
 pub use quotas::{Entity, Name, QuotaKind, Quotas};
+pub(crate) use viewer::Viewer;
 
 /// The most users, the most ACLs, and the most entities with quotas.
 pub const ITEMS_MAX: usize = 100_000;

@@ -108,6 +108,12 @@ fn https_takes_the_principal_from_a_client_certificate() {
 
 /// Posts with the certificate of this name. Returns `None` if the handshake fails.
 pub fn https_status(node: &Secured, name: Option<&str>, path: &str, body: &str) -> Option<u16> {
+    let request = agent(node, name).post(format!("https://{}{path}", node.nodes[0].http));
+    request.content_type("application/json").send(body).ok().map(|response| response.status().as_u16())
+}
+
+/// Returns an HTTPS client with the certificate of this name.
+pub fn agent(node: &Secured, name: Option<&str>) -> ureq::Agent {
     use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
     let read = |name: &str| std::fs::read(node.path(&format!("{name}.pem"))).unwrap();
     let certificate = |name: &str| Certificate::from_pem(&read(name)).unwrap();
@@ -115,7 +121,5 @@ pub fn https_status(node: &Secured, name: Option<&str>, path: &str, body: &str) 
     let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let tls = TlsConfig::builder().root_certs([certificate("ca")].into()).client_cert(name.map(own));
     let config = ureq::config::Config::builder().tls_config(tls.unversioned_rustls_crypto_provider(provider).build());
-    let agent = config.proxy(None).http_status_as_error(false).build().new_agent();
-    let request = agent.post(format!("https://{}{path}", node.nodes[0].http)).content_type("application/json");
-    request.send(body).ok().map(|response| response.status().as_u16())
+    config.proxy(None).http_status_as_error(false).build().new_agent()
 }

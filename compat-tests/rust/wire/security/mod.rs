@@ -10,6 +10,7 @@ mod logins;
 mod ports;
 mod queues;
 mod quotas;
+mod records;
 mod registry;
 mod rights;
 mod stale;

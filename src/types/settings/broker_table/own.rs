@@ -88,6 +88,27 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "Bytes of Raft log kept before the last checkpoint, for lagging followers.",
     ),
+    setting(
+        "katomic.page.commits.bytes",
+        Long,
+        Some("33554432"),
+        Any,
+        "Memory for the inputs and outputs of recent commits, on a node that shows records; 0 keeps none.",
+    ),
+    setting(
+        "katomic.page.hosts",
+        String,
+        Some(""),
+        Any,
+        "Comma-separated further host names under which the status page shows records without a login.",
+    ),
+    setting(
+        "katomic.page.records",
+        String,
+        Some("auto"),
+        Any,
+        "Whether the status page shows records: true, false or auto. A secured node always needs a login for them.",
+    ),
     setting("katomic.produce.validation", String, Some("all"), Any, "Which batches have every record checked."),
     setting(
         "katomic.proposal.timeout.ms",
