@@ -8,7 +8,7 @@
 //! | `/brokers`, `/topics`, `/consumers` | the [`proxy`] with Redpanda's routes |
 //! | `GET /status/ready` | 200 once this node has caught up and knows a leader; it needs no login |
 //!
-//! Those are on the proxy's port. The schema [`registry`] has a port of its own.
+//! Those are on the proxy's port. The schema [`registry`] has a port of its own, and [`records`] is on the admin port.
 //!
 //! This module is a Kafka client inside the node ([`Session`](crate::api::Session)), with the principal of its user. So
 //! every node serves every route, and `api` checks all rights and quotas.
@@ -22,6 +22,7 @@ mod login;
 mod meters;
 mod offsets;
 mod proxy;
+pub(crate) mod records;
 mod registry;
 mod reply;
 mod routes;

@@ -4,6 +4,7 @@
 //! A partition that was read to its end is not read again until it changes, within a fetch or within a session.
 
 mod cold;
+pub(crate) mod committed;
 mod memory;
 mod partition;
 mod plan;

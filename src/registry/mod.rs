@@ -14,6 +14,7 @@ mod deletes;
 mod error;
 mod guid;
 mod names;
+mod of_record;
 mod parser;
 mod reads;
 mod records;

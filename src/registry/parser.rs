@@ -122,9 +122,14 @@ impl Parser {
     /// Returns a Protobuf schema as a descriptor in base64. Any other, or one that cannot be parsed, stays text.
     pub(super) fn descriptor(&mut self, view: &View, version: &Version) -> Result<Option<String>, Error> {
         self.check_work()?;
+        let parsed = (version.content.format == Format::Protobuf).then(|| self.parse_served(view, version));
+        Ok(parsed.and_then(|schema| schema.ok()?.serialized()))
+    }
+
+    /// Parses a stored schema as serializers have got it.
+    pub(super) fn parse_served(&mut self, view: &View, version: &Version) -> Result<Arc<Schema>, Error> {
         let content = &*version.content;
-        let parsed = (content.format == Format::Protobuf).then(|| self.parse(view, content, Checks::Lenient));
-        let Some(Ok(mut schema)) = parsed else { return Ok(None) };
+        let mut schema = self.parse(view, content, Checks::Lenient)?;
         // Other registries have served the entries of `map<,>` after the nested messages, and records rely on that.
         if let Some(text) = schema.with_maps_last().filter(|_| schema.with_short_maps().is_none())
             && view.with_id(version.schema_id()).any(|it| it.origin == Some(Origin::Elsewhere))
@@ -132,6 +137,6 @@ impl Parser {
         {
             schema = moved;
         }
-        Ok(schema.serialized())
+        Ok(schema)
     }
 }

@@ -111,7 +111,7 @@ impl<'a> Decider<'a> {
     }
 
     /// Returns the versions with a GUID that the client may read, and at least one. Those of its context are first.
-    fn by_guid(&self, guid: Uuid) -> Result<Vec<&'a Arc<Version>>, Error> {
+    pub(super) fn by_guid(&self, guid: Uuid) -> Result<Vec<&'a Arc<Version>>, Error> {
         let mut all = self.view.with_guid(guid);
         all.sort_by_key(|it| !is_in(&it.subject, self.own_context()));
         let first = *all.first().ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {guid} not found")))?;
@@ -124,7 +124,7 @@ impl<'a> Decider<'a> {
     }
 
     /// Returns the version that has an id's schema, if the client may read one subject with that id.
-    fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
+    pub(super) fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
         let (view, wanted) = (self.view, &self.options.subject);
         // Deserializers send their subject. It decides between contexts, and between schemas that claim one id.
         let of_subject =

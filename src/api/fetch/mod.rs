@@ -25,6 +25,7 @@
 //! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
 //! - Replica fetches are not supported, so responses never carry a diverging epoch.
 
+pub(crate) mod browser;
 mod checks;
 mod encoder;
 mod redirect;

@@ -74,7 +74,7 @@ impl TopicRef<'_> {
 
 impl Access {
     /// Returns the rights for a request that is not Kafka's. Ask them with [`Access::allows_in`] and [`Access::sees`].
-    pub(super) fn outside_kafka(policy: Arc<Policy>, security: Arc<Security>, caller: Arc<Caller>) -> Self {
+    pub fn outside_kafka(policy: Arc<Policy>, security: Arc<Security>, caller: Arc<Caller>) -> Self {
         Self { policy, security, caller, key: ApiKey::Metadata, version: 0 }
     }
 
@@ -112,7 +112,7 @@ impl Access {
     }
 
     /// Does the same for the API that the log is to name.
-    pub(super) fn allows_in(&self, api: &dyn std::fmt::Debug, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn allows_in(&self, api: &dyn std::fmt::Debug, operation: Operation, resource: Resource<'_>) -> bool {
         static THROTTLE: LogThrottle = LogThrottle::new();
         if self.has(operation, resource) {
             return true;

@@ -38,10 +38,10 @@ pub(super) fn topic_id(api: &Api) -> Option<TopicId> {
 }
 
 #[derive(Default)]
-struct Follower {
-    view: View,
+pub(super) struct Follower {
+    pub view: View,
     /// The partition's log start offset and last stable offset when this view was begun. `None` asks for a new view.
-    begun: Option<Range<i64>>,
+    pub begun: Option<Range<i64>>,
 }
 
 /// Follows the topic until `stop` turns true.
@@ -126,7 +126,7 @@ fn is_emptied(api: &Api, partition: TopicPartition, offsets: Range<i64>) -> bool
 
 impl Follower {
     /// Begins a new view, or waits for records and applies them.
-    async fn step(&mut self, api: &Api, topic: TopicId) -> Result<(), String> {
+    pub async fn step(&mut self, api: &Api, topic: TopicId) -> Result<(), String> {
         let partition = TopicPartition { topic, partition: 0 };
         let partitions = vec![FetchPartition { partition, from: Offset(self.view.end), bytes_max: FETCH_BYTES_MAX }];
         let found = api.reader.look_up_stable(&partitions).pop();

@@ -5,6 +5,7 @@
 //! unique at every node, without an election of the registry's own.
 
 mod follow;
+mod local;
 mod marks;
 mod paths;
 mod render;
@@ -28,6 +29,7 @@ use crate::state::command::FeatureLevel;
 use crate::types::acl::Operation;
 pub(crate) use follow::Views;
 pub(super) use follow::follow;
+pub(super) use local::LocalViews;
 pub(super) use paths::Route;
 pub(super) use render::{Refusal, typed};
 use store::{Appended, Store};

@@ -169,12 +169,12 @@ fn decompress_record<'a>(
     if fields.limit() == 0 { Ok(record) } else { Err(codec::malformed()) }
 }
 
-fn read_byte(stream: &mut impl Read) -> io::Result<u8> {
+pub(super) fn read_byte(stream: &mut impl Read) -> io::Result<u8> {
     let mut byte = [0];
     stream.read_exact(&mut byte).map(|()| byte[0])
 }
 
-fn read_signed(stream: &mut impl Read) -> io::Result<i64> {
+pub(super) fn read_signed(stream: &mut impl Read) -> io::Result<i64> {
     varint::read(varint::LONG_BYTES_MAX, || read_byte(stream), codec::malformed).map(varint::unzigzag)
 }
 
