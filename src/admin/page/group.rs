@@ -41,7 +41,7 @@ pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>)
 }
 
 /// Returns the id of the group with this full or shortened name.
-fn find<'a>(machine: &'a Machine, name: &'a str) -> Option<&'a str> {
+pub(super) fn find<'a>(machine: &'a Machine, name: &'a str) -> Option<&'a str> {
     let shared = machine.share_groups();
     if shared.get(name).is_some()
         || machine.groups().get(name).is_some()
