@@ -113,7 +113,7 @@ fn not_json(error: serde_json::Error) -> Error {
 }
 
 /// Returns the length of the string literal at the start of `text`, or of all if it does not end.
-fn string_length(text: &[u8]) -> usize {
+pub(super) fn string_length(text: &[u8]) -> usize {
     let mut at = 1;
     while at < text.len() && text[at] != b'"' {
         at += if text[at] == b'\\' { 2 } else { 1 };

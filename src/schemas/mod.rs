@@ -1,10 +1,12 @@
 //! Parses, identifies, prints and compares schemas in Avro, Protobuf and JSON Schema (docs/schema-formats.md).
+//! It also decodes records by them.
 //!
 //! The module is pure: a schema can name only the references that the caller passes and some built-in files. Every
 //! input is untrusted, and `limits.rs` bounds its size, depth and work.
 
 mod avro;
 mod comparison;
+pub(crate) mod decode;
 mod flaws;
 mod json;
 mod json_schema;
@@ -127,7 +129,7 @@ pub(crate) struct Schema {
     model_bytes: usize,
 }
 
-/// What a comparison needs. The models are flat, so that dropping one does not recurse.
+/// What comparing and decoding need. The models are flat, so that dropping one does not recurse.
 #[derive(Debug)]
 enum Model {
     Avro(avro::Model),

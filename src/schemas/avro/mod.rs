@@ -3,11 +3,13 @@
 mod compare;
 mod defaults;
 mod identity;
+mod layout;
 mod parse;
 
 use std::collections::BTreeSet;
 
 pub(super) use compare::compare;
+pub(super) use layout::{Layout, Logical, Node};
 pub(super) use parse::parse;
 
 /// An index into the types of a [`Model`].
@@ -17,6 +19,7 @@ type TypeId = usize;
 pub(super) struct Model {
     types: Vec<Type>,
     root: TypeId,
+    pub(super) layout: Layout,
 }
 
 const PRIMITIVES: [&str; 8] = ["null", "boolean", "int", "long", "float", "double", "bytes", "string"];

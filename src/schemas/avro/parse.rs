@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::identity::Definitions;
-use super::{Body, Field, Model, Named, PRIMITIVES, RESERVED, Type, TypeId, defaults, split};
+use super::{Body, Field, Model, Named, PRIMITIVES, RESERVED, Type, TypeId, defaults, layout, split};
 use crate::schemas::flaws::Flaws;
 use crate::schemas::json::Json;
 use crate::schemas::limits::{Elements, MAX_NAME_BYTES, check_chains};
@@ -11,12 +11,13 @@ use crate::schemas::{self, Budget, Checks, Error, Format, Referenced, Schema, id
 
 pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -> Result<Schema, Error> {
     let (mut parser, mut elements) = (Parser::default(), Elements::default());
-    let mut definitions = Definitions::default();
+    let (mut definitions, mut layout) = (Definitions::default(), layout::Builder::default());
     for reference in references {
         let (_, normal) = Json::parse(reference.text, &mut elements)
             .and_then(|(json, _)| parser.schema(json, ""))
             .map_err(|error| error.within("reference", reference.name))?;
         definitions.add(&normal);
+        layout.add(&normal, "");
     }
     parser.flaws.checks = checks;
     let (json, text) = Json::parse(text, &mut elements)?;
@@ -27,14 +28,15 @@ pub(in crate::schemas) fn parse(text: &str, references: &[Referenced<'_>], check
     for (record, name, id, value) in std::mem::take(&mut parser.defaults) {
         parser.check_default(record, &name, id, &value).map_err(|error| error.within("field", &name))?;
     }
+    let layout = layout.finish(&normal);
     let (types, outline, normal) = (parser.types, definitions.add(&normal), normal.to_string());
     check_chains(types.len(), &|id| types[id].parts())?;
     Ok(Schema {
         identities: [definitions.identity(outline, &types, root); 2],
         spellings: [identity(Format::Avro, &normal); 2],
         flaws: parser.flaws.listed,
-        model: schemas::Model::Avro(Model { types, root }),
-        model_bytes: 80 * elements.count() + parser.budget.spent(),
+        model_bytes: 80 * elements.count() + parser.budget.spent() + layout.weight(),
+        model: schemas::Model::Avro(Model { types, root, layout }),
         text,
         normal,
     })

@@ -13,8 +13,9 @@ pub(in crate::schemas) fn compare(
     writer: &Model,
     budget: &mut Budget,
 ) -> Result<Vec<Incompatibility>, Error> {
-    reader.messages.iter().chain(&writer.messages).try_for_each(|message| budget.read(&message.full_name))?;
-    let mut walk = Walk { reader: &reader.messages, writer: &writer.messages, progress: Progress::new(budget) };
+    let (read, written) = (&reader.types.messages, &writer.types.messages);
+    read.iter().chain(written).try_for_each(|message| budget.read(&message.full_name))?;
+    let mut walk = Walk { reader: read, writer: written, progress: Progress::new(budget) };
     let detail = format_args!("the reader's package is {:?}, and the writer's {:?}", reader.package, writer.package);
     if walk.require(reader.package == writer.package, "PACKAGE_CHANGED", detail)? {
         walk.file()?;

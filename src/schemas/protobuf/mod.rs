@@ -17,6 +17,7 @@ use base64::prelude::BASE64_STANDARD;
 pub(super) use compare::compare;
 use likeness::Entries;
 pub(crate) use likeness::Likeness;
+pub(super) use messages::{Field, Message, Types};
 use options::Kept;
 use print::{Maps, Order};
 
@@ -26,8 +27,7 @@ use super::{Checks, Error, Format, Identity, Referenced, Schema, identity};
 #[derive(Debug)]
 pub(super) struct Model {
     package: String,
-    /// The file's own messages, and then the imported ones that they use.
-    messages: Vec<messages::Message>,
+    pub(super) types: Types,
     descriptor: Vec<u8>,
     pub(super) likeness: Box<Likeness>,
     /// The text with every map as `map<,>`, if that is another schema.
@@ -82,7 +82,7 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
     let with_short_maps = with_short_maps.filter(|short| *short != plain);
     let has_leading = entries == Entries::Implied || with_short_maps.is_some();
     let with_maps_last = has_leading.then(|| printed(Order::Written, Maps::Last)).transpose()?;
-    let (messages, descriptor) = (messages::collect(&linked.file)?, linked.descriptor()?);
+    let (types, descriptor) = (messages::collect(&linked.file, &linked.implied)?, linked.descriptor()?);
     let package = linked.file.package_name().into();
     Ok(Schema {
         identities: [grouped, sorted],
@@ -91,15 +91,8 @@ pub(super) fn parse(text: &str, references: &[Referenced<'_>], checks: Checks) -
         model_bytes: descriptor.len()
             + size_of::<Likeness>()
             + with_short_maps.iter().chain(&with_maps_last).map(String::capacity).sum::<usize>()
-            + messages.iter().map(messages::Message::weight).sum::<usize>(),
-        model: super::Model::Protobuf(Model {
-            package,
-            messages,
-            descriptor,
-            likeness,
-            with_short_maps,
-            with_maps_last,
-        }),
+            + types.weight(),
+        model: super::Model::Protobuf(Model { package, types, descriptor, likeness, with_short_maps, with_maps_last }),
         // An option that is not understood is not respelled.
         normal: if is_resolved { normal } else { text.clone() },
         text,
@@ -157,7 +150,11 @@ fn not_a_descriptor(error: impl std::fmt::Display) -> Error {
 
 /// Returns a field's default JSON name.
 fn camel_case(name: &str) -> String {
+    camel_case_letters(name).collect()
+}
+
+pub(super) fn camel_case_letters(name: &str) -> impl Iterator<Item = char> {
     let before = std::iter::once(' ').chain(name.chars());
     let letters = name.chars().zip(before).filter(|(letter, _)| *letter != '_');
-    letters.map(|(letter, before)| if before == '_' { letter.to_ascii_uppercase() } else { letter }).collect()
+    letters.map(|(letter, before)| if before == '_' { letter.to_ascii_uppercase() } else { letter })
 }

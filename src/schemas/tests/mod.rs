@@ -1,6 +1,7 @@
 //! Tests of the three formats through the module's interface.
 
 mod avro;
+mod decode;
 mod foreign;
 mod hostile;
 mod json_schema;
