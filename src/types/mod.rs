@@ -12,6 +12,7 @@ pub mod ids;
 pub mod keys;
 pub(crate) mod offset_map;
 pub(crate) mod pattern;
+pub(crate) mod position;
 pub(crate) mod queue_details;
 pub mod record_batch;
 pub mod records;
