@@ -10,6 +10,7 @@ use ureq::Agent;
 use ureq::http::Request;
 use ureq::http::header::{AUTHORIZATION, CONTENT_TYPE};
 
+use super::login::{self, Login};
 use crate::config::address::Address;
 use crate::tls::client::ClientFiles;
 
@@ -18,7 +19,7 @@ const PORT: u16 = 9644;
 /// How long a node may take to accept the connection.
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout of a response. A membership change waits for a quorum, and perhaps for a new leader.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
+pub(super) const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
 /// Timeout for an endpoint that a node answers from its own state, so that a hung node is detected quickly.
 const LOCAL_RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 /// Size limit of a response, larger than any that is expected.
@@ -37,7 +38,19 @@ pub fn ask(address: &str, method: &str, path: &str, body: Option<&Value>) -> io:
 /// # Errors
 /// As [`ask`].
 pub fn look(address: &str, path: &str) -> io::Result<(u16, Value)> {
-    json(text_within(LOCAL_RESPONSE_WITHIN, address, "GET", path, None)?)
+    json(text_within(login::get(), LOCAL_RESPONSE_WITHIN, address, "GET", path, None)?)
+}
+
+/// Sends a request like [`ask`], with a login and a timeout of its own.
+pub(super) fn ask_as(
+    login: &Login,
+    within: Duration,
+    address: &str,
+    method: &str,
+    path: &str,
+    body: Option<&Value>,
+) -> io::Result<(u16, Value)> {
+    json(text_within(login, within, address, method, path, body)?)
 }
 
 fn json((status, body): (u16, String)) -> io::Result<(u16, Value)> {
@@ -54,10 +67,11 @@ fn json((status, body): (u16, String)) -> io::Result<(u16, Value)> {
 /// # Errors
 /// If the node cannot be reached, or the body is not UTF-8.
 pub fn text(address: &str, method: &str, path: &str, body: Option<&Value>) -> io::Result<(u16, String)> {
-    text_within(RESPONSE_WITHIN, address, method, path, body)
+    text_within(login::get(), RESPONSE_WITHIN, address, method, path, body)
 }
 
 fn text_within(
+    login: &Login,
     within: Duration,
     address: &str,
     method: &str,
@@ -75,7 +89,6 @@ fn text_within(
         .http_status_as_error(false)
         .timeout_connect(Some(CONNECT_WITHIN))
         .timeout_global(Some(within));
-    let login = super::login::get();
     let by_scheme = address.trim().starts_with("https://").then_some(ClientFiles { truststore: None, identity: None });
     let tls = login.tls().or(by_scheme).map(|files| files.for_http()).transpose().map_err(io::Error::other)?;
     let scheme = if tls.is_some() { "https" } else { "http" };
@@ -147,7 +160,7 @@ mod tests {
                 }
             }
         });
-        text_within(within, &address, "GET", "/", None)
+        text_within(login::get(), within, &address, "GET", "/", None)
     }
 
     #[test]

@@ -91,12 +91,22 @@ pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
 
 /// Takes the flags of the command that runs.
 pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
-    let Some((name, matches)) = matches.subcommand() else { return Ok(()) };
+    parse(matches)?.map_or(Ok(()), set)
+}
+
+/// Makes a login that of this process.
+pub(super) fn set(login: Login) -> Result<(), String> {
+    LOGIN.set(login).map_err(|_| "the login flags were read twice".to_owned())
+}
+
+/// Returns the flags of a command, if it talks to a node.
+pub(super) fn parse(matches: &ArgMatches) -> Result<Option<Login>, String> {
+    let Some((name, matches)) = matches.subcommand() else { return Ok(None) };
     let is_admin = ADMIN_COMMANDS.contains(&name);
     let matches = match matches.subcommand() {
         Some((below, matches)) if (name, below) == KAFKA_SUBCOMMAND => matches,
         _ if is_admin || KAFKA_COMMANDS.contains(&name) => matches,
-        _ => return Ok(()),
+        _ => return Ok(None),
     };
     let mut login = Login::from_arg_matches(matches).map_err(|error| error.to_string())?;
     for option in std::mem::take(&mut login.options) {
@@ -123,7 +133,7 @@ pub(super) fn install(matches: &ArgMatches) -> Result<(), String> {
         return Err("--tls-key needs --tls-cert".to_owned());
     }
     login.mechanism()?;
-    LOGIN.set(login).map_err(|_| "the login flags were read twice".to_owned())
+    Ok(Some(login))
 }
 
 /// Returns whether an address in the list has one of Kafka's protocols with TLS in front.
@@ -155,6 +165,11 @@ impl Login {
             _ => return Err(format!("-X {key} is not supported; see --help")),
         }
         Ok(())
+    }
+
+    /// Returns this user's login for another port, which has TLS if `is_on` or if a file is given.
+    pub fn with_tls(&self, is_on: bool, [tls_ca, tls_cert, tls_key]: [Option<PathBuf>; 3]) -> Self {
+        Self { tls: is_on.then_some(true), tls_ca, tls_cert, tls_key, ..self.clone() }
     }
 
     /// Returns the SASL mechanism, or `None` if the flags ask for no login.

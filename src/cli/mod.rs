@@ -9,6 +9,7 @@ mod client;
 pub mod cluster;
 pub mod group;
 pub mod health;
+mod hosts;
 pub mod http;
 mod link;
 mod login;

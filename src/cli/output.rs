@@ -49,6 +49,16 @@ impl Output {
     }
 }
 
+/// Formats a value as Go does: a string without quotes, and a list as `[a b]`. Null is a dash.
+pub(super) fn plain(value: &Value) -> String {
+    match value {
+        Value::Null => "-".to_owned(),
+        Value::String(text) => text.clone(),
+        Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(" ")),
+        other => other.to_string(),
+    }
+}
+
 fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),

@@ -7,6 +7,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
+use super::decoding::{DecodeArgs, Decoder};
 use super::format::{Format, print};
 use super::position::{Position, Range};
 use super::printer::{Printer, Render};
@@ -62,6 +63,8 @@ pub struct ConsumeArgs {
     /// (by default at the end), and whether it reads only committed records.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["group", "offset"])]
     share: Option<String>,
+    #[command(flatten)]
+    decoding: DecodeArgs,
 }
 
 impl ConsumeArgs {
@@ -98,25 +101,45 @@ type Cursors = BTreeMap<(String, i32), Cursor>;
 
 /// Prints records in the format that the arguments choose.
 pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Output, String> {
+    consume_formatted(at, args, args.decoding.decoder(at, args.share.is_some())?, as_json)
+}
+
+/// Does the same with a given decoder.
+pub(in crate::cli) fn consume_formatted(
+    at: &str,
+    args: &ConsumeArgs,
+    decoder: Option<Decoder>,
+    as_json: bool,
+) -> Result<Output, String> {
     let format = match (&args.format, as_json) {
         (None | Some(Format::Json), true) => Format::Json,
         (Some(_), true) => return Err("--json and --format exclude each other".to_owned()),
         (Some(format), false) => format.clone(),
         (None, false) => Format::parse("%v\n")?,
     };
-    consume_with(at, args, &mut |record, number, out| format.write(record, number, out))
+    consume_with(at, args, decoder, &mut |record, parts, number, out| format.write_decoded(record, parts, number, out))
 }
 
 /// Prints what `render` makes of each record.
-pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Result<Output, String> {
+pub(in crate::cli) fn consume_with(
+    at: &str,
+    args: &ConsumeArgs,
+    decoder: Option<Decoder>,
+    render: &mut Render<'_>,
+) -> Result<Output, String> {
     if let Some(name) = args.names.iter().find(|name| name.contains('%')) {
         return Err(format!("{name} is no topic name; a format follows --format or -F, because -f is --follow"));
     }
-    let mut printer = Printer { render, count: 0, count_max: args.count.unwrap_or(u64::MAX), is_open: true };
+    let mut printer = Printer::new(render, decoder, args.count.unwrap_or(u64::MAX));
+    let read = read_all(at, args, &mut printer);
+    printer.finish(read).map(|()| Output::Nothing)
+}
+
+fn read_all(at: &str, args: &ConsumeArgs, printer: &mut Printer<'_, '_>) -> Result<(), String> {
     if let Some(group) = &args.share {
         let wanted =
             share::Wanted { at, group, topics: &args.names, partitions: &args.partition, follows: args.follow };
-        return share::consume(&wanted, &mut printer).map(|()| Output::Nothing);
+        return share::consume(&wanted, printer);
     }
     let range = args.range()?;
     let mut client = Client::leader(at)?;
@@ -139,8 +162,7 @@ pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Re
                     continue;
                 }
                 let (before, mut out) = (cursor.next, Vec::new());
-                let read =
-                    check(data.error_code, None).and_then(|()| cursor.read(&place, &mut printer, data, &mut out));
+                let read = check(data.error_code, None).and_then(|()| cursor.read(&place, printer, data, &mut out));
                 printer.is_open &= out.is_empty() || print(&out)?;
                 if let Err(error) = read {
                     unreadable.push(format!("{}-{} from offset {}: {error}", place.0, place.1, cursor.next));
@@ -163,7 +185,7 @@ pub fn consume_with(at: &str, args: &ConsumeArgs, render: &mut Render<'_>) -> Re
             })?;
         }
     }
-    if unreadable.is_empty() { Ok(Output::Nothing) } else { Err(unreadable.join("; ")) }
+    if unreadable.is_empty() { Ok(()) } else { Err(unreadable.join("; ")) }
 }
 
 /// Finds where reading begins and ends in each partition. Adds those that lack the first offset to `unreadable`.
@@ -251,11 +273,7 @@ impl Cursor {
         let (records, aborted) = (data.records.clone().unwrap_or_default(), &mut aborted.collect());
         let read = read_from((&place.0, place.1), records, aborted, &mut self.next, RECORD_BYTES_MAX, |record| {
             is_at_end = record.offset >= end;
-            let is_wanted = printer.wants_more() && !is_at_end;
-            if is_wanted {
-                printer.add(record, out);
-            }
-            is_wanted
+            printer.wants_more() && !is_at_end && printer.add(record, out)
         });
         self.next = if is_at_end { end } else { self.next.min(end) };
         // Damage behind the last wanted record is no error.

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD as BASE64_RAW};
 use serde_json::{Map, Value, json};
 
+use super::decoding::Parts;
 use super::position::date;
 use crate::cli::output::write_stdout;
 use crate::config::escape;
@@ -70,8 +71,17 @@ impl Format {
 
     /// Appends a record, which is the `number`th of the output.
     pub fn write(&self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) {
+        self.write_decoded(record, &Parts::default(), number, out);
+    }
+
+    /// Does the same, and says in JSON how the record was decoded.
+    pub(super) fn write_decoded(&self, record: &Record<'_>, parts: &Parts, number: u64, out: &mut Vec<u8>) {
         match self {
-            Self::Json => out.extend_from_slice(format!("{}\n", as_json(record)).as_bytes()),
+            Self::Json => {
+                let mut shown = as_json(record);
+                parts.describe(&mut shown);
+                out.extend_from_slice(format!("{shown}\n").as_bytes());
+            }
             Self::Pieces(pieces) => pieces.iter().for_each(|piece| piece.write(record, number, out)),
         }
     }
@@ -249,6 +259,13 @@ pub(super) fn print(bytes: &[u8]) -> Result<bool, String> {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(format!("a record cannot be written: {error}")),
     }
+}
+
+/// Writes a formatted record to standard error.
+pub(super) fn print_to_stderr(bytes: &[u8]) -> Result<(), String> {
+    let mut err = std::io::stderr();
+    let written = if err.is_terminal() { err.write_all(for_terminal(bytes).as_bytes()) } else { err.write_all(bytes) };
+    written.map_err(|error| format!("a record cannot be written: {error}"))
 }
 
 /// Escapes control characters and bytes that are not UTF-8. A pipe or a file gets the bytes unchanged.

@@ -1,11 +1,13 @@
 //! `katomic topic produce` and `katomic topic consume`, and what they share: formats and positions.
 
 pub(super) mod consume;
+pub(super) mod decoding;
 pub(super) mod format;
 mod input;
 pub(super) mod position;
 mod printer;
 pub(super) mod produce;
+pub(super) mod registry;
 mod sender;
 mod share;
 

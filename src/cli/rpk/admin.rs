@@ -1,100 +1,17 @@
-//! Sends requests to the first admin port, or registry, that answers. Init jobs often start together with the node, so
-//! a request is repeated for a while if no node listens or the cluster is still starting.
-
-use std::io::ErrorKind;
-use std::time::{Duration, Instant};
-
-use serde_json::Value;
+//! Finds the admin ports and the registries that rpk's flags name.
 
 use super::Flags;
-use super::print::plain;
-use crate::cli::http;
-
-const LISTENS_WITHIN: Duration = Duration::from_secs(3);
-const SERVES_WITHIN: Duration = Duration::from_secs(20);
-const RETRY_AFTER: Duration = Duration::from_millis(200);
-
-const ADMIN: &str = "admin";
-
-/// The addresses of a port, and its name in messages.
-pub(super) struct Admin(Vec<String>, &'static str);
-
-/// The body of a success, or the status and the reason of a refusal.
-type Response = Result<Value, (u16, String)>;
+use crate::cli::hosts::ADMIN;
+pub(super) use crate::cli::hosts::{Hosts as Admin, escaped};
+use crate::cli::login;
 
 impl Admin {
-    pub fn new(flags: &Flags) -> Result<Self, String> {
-        Ok(Self(flags.admin()?, ADMIN))
+    pub(super) fn new(flags: &Flags) -> Result<Self, String> {
+        Ok(Self::at(flags.admin()?, ADMIN, login::get().clone()))
     }
 
-    pub fn of_registry(flags: &Flags) -> Result<Self, String> {
-        Ok(Self(flags.registry()?, "schema registry; see -X registry.hosts and registry.tls.ca"))
+    pub(super) fn of_registry(flags: &Flags) -> Result<Self, String> {
+        let (addresses, login) = flags.registry()?;
+        Ok(Self::at(addresses, "schema registry; see -X registry.hosts and registry.tls.ca", login))
     }
-
-    /// Narrows the addresses to one, which is given as an address or by its place in the list.
-    pub fn only(self, host: Option<String>) -> Result<Self, String> {
-        let Some(host) = host else { return Ok(self) };
-        let found = host.parse().map_or(Some(&host), |at: usize| self.0.get(at));
-        Ok(Self(
-            vec![found.ok_or(format!("--host {host}: there are {} admin addresses", self.0.len()))?.clone()],
-            self.1,
-        ))
-    }
-
-    pub fn get(&self, path: &str) -> Result<Value, String> {
-        self.request("GET", path, None)
-    }
-
-    pub fn list(&self, path: &str) -> Result<Vec<Value>, String> {
-        serde_json::from_value(self.get(path)?).map_err(|_| format!("the answer to {path} is not a list"))
-    }
-
-    /// Returns the body of a successful response. Every request of rpk's commands may safely be repeated.
-    pub fn request(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Value, String> {
-        self.exchange(method, path, body)?.map_err(|(_, reason)| reason)
-    }
-
-    /// Sends a request like [`request`](Self::request), and tells a refusal from a failure to get any response.
-    pub fn exchange(&self, method: &str, path: &str, body: Option<&Value>) -> Result<Response, String> {
-        let began = Instant::now();
-        loop {
-            let (mut error, mut within) = (String::new(), Duration::ZERO);
-            for host in &self.0 {
-                match http::ask(host, method, path, body) {
-                    Ok((200..300, response)) => return Ok(Ok(response)),
-                    Ok((503, response)) => (error, within) = (reason(&response), SERVES_WITHIN),
-                    Ok((status, response)) => return Ok(Err((status, reason(&response)))),
-                    Err(_) if within == SERVES_WITHIN => {}
-                    Err(failure) => {
-                        within = if failure.kind() == ErrorKind::InvalidData { within } else { LISTENS_WITHIN };
-                        let failure = failure.to_string();
-                        // The advice after the cause is about the admin port.
-                        let cause = failure.split("; ").next().filter(|_| self.1 != ADMIN).unwrap_or(&failure);
-                        error = format!("the node at {host} ({}): {cause}", self.1);
-                    }
-                }
-            }
-            if began.elapsed() >= within {
-                return Err(error);
-            }
-            std::thread::sleep(RETRY_AFTER);
-        }
-    }
-}
-
-/// Returns the message of a refusal, or its reasons by property.
-fn reason(response: &Value) -> String {
-    match (response["message"].as_str(), response.as_object()) {
-        (Some(message), _) => message.to_owned(),
-        (None, Some(all)) => {
-            all.iter().map(|(key, why)| format!("{key}: {}", plain(why))).collect::<Vec<_>>().join("; ")
-        }
-        (None, None) => plain(response),
-    }
-}
-
-/// Escapes a segment of a path, or a value in a query.
-pub(super) fn escaped(text: &str) -> String {
-    const RESERVED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERIC.remove(b'_');
-    percent_encoding::utf8_percent_encode(text, RESERVED).to_string()
 }

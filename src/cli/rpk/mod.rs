@@ -163,8 +163,8 @@ fn refuse(error: &clap::Error) -> ExitCode {
         _ => None,
     };
     if let Some(word) = unknown.map(ToString::to_string) {
-        let is_for_records = matches!(&*word, "--use-schema-registry" | "--schema-id" | "--schema-key-id");
-        let why = if is_for_records { ": it does not encode or decode records with schemas" } else { "" };
+        let is_for_records = matches!(&*word, "--schema-id" | "--schema-key-id");
+        let why = if is_for_records { ": it does not encode records with schemas" } else { "" };
         let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
         write_stderr(&format!(
             "katomic: `{word}` is not supported by Katomic's rpk{why}\n\n{usage}\n\n--help lists what is supported.\n"

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::cli::client::Outcome;
 use crate::cli::output;
 use crate::cli::output::distinct;
+pub(super) use crate::cli::output::plain;
 
 /// What a command prints, and its exit code.
 pub(super) struct Reply {
@@ -50,16 +51,6 @@ impl Format {
             Kind::Json => format!("{data}\n"),
             Kind::Yaml => super::yaml::format(data),
         }
-    }
-}
-
-/// Formats a value as Go does: a string without quotes, and a list as `[a b]`. Null is a dash.
-pub(super) fn plain(value: &Value) -> String {
-    match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => text.clone(),
-        Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(" ")),
-        other => other.to_string(),
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::print::plain;
 use super::profiles::Selection;
 use super::{key_and_value, yaml};
-use crate::cli::login;
+use crate::cli::login::{self, Login};
 use crate::cli::output::write_stderr;
 use crate::config::address::Address;
 use crate::config::boolean;
@@ -202,12 +202,17 @@ impl Flags {
         self.install(&ADMIN)
     }
 
-    /// Installs the login for the schema registry, and returns its addresses.
-    pub fn registry(&self) -> Result<Vec<String>, String> {
-        self.install(&REGISTRY)
+    /// Returns the addresses of the schema registry, and the login for it.
+    pub fn registry(&self) -> Result<(Vec<String>, Login), String> {
+        self.resolve(&REGISTRY)
     }
 
     fn install(&self, port: &Port) -> Result<Vec<String>, String> {
+        let (addresses, login) = self.resolve(port)?;
+        login::set(login).map(|()| addresses)
+    }
+
+    fn resolve(&self, port: &Port) -> Result<(Vec<String>, Login), String> {
         let file = Value::from(match (yaml::read(self.file())?, &self.config) {
             (None, Some(path)) => return Err(format!("{}: no such file", path.display())),
             (all, _) => all.unwrap_or_default(),
@@ -233,8 +238,8 @@ impl Flags {
         let line = ["katomic"].iter().chain(port.command).map(ToString::to_string);
         // The registry is reached by the HTTP client of the admin port.
         let line = line.chain(used.map(|(key, value)| format!("-X{}={value}", key.replace(REGISTRY.tls, ADMIN.tls))));
-        login::install(&crate::cli::command_line().try_get_matches_from(line).map_err(|error| error.to_string())?)?;
-        Ok(addresses)
+        let matches = crate::cli::command_line().try_get_matches_from(line).map_err(|error| error.to_string())?;
+        Ok((addresses, login::parse(&matches)?.unwrap_or_default()))
     }
 
     /// Merges the sources. An empty value counts as none.

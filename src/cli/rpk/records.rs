@@ -9,9 +9,13 @@ use kafka_protocol::messages::MetadataRequest;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use serde::Serialize;
 
-use super::topic;
+use super::admin::Admin;
+use super::{Flags, topic};
 use crate::cli::client::{Client, topic_name};
+use crate::cli::records::decoding::{Decoder, Parts};
+use crate::cli::records::registry::context_name;
 use crate::cli::records::{consume, produce};
+use crate::schemas::decode::Part;
 use crate::types::records::reader::Record;
 
 #[derive(Args)]
@@ -79,6 +83,20 @@ pub(super) struct Consume {
     /// Print only committed records, which this command always does.
     #[arg(long)]
     read_committed: bool,
+    /// Decode keys and values with the schema registry, or only one of them. A record that fails goes to standard
+    /// error.
+    #[arg(long, value_name = "key,value", value_parser = part, value_delimiter = ',', num_args = 0..=1,
+        require_equals = true, default_missing_value = "key,value")]
+    use_schema_registry: Vec<Part>,
+    /// The context of the schemas' ids [default: the one in which the topic's subject has the id]
+    #[arg(long, value_name = "CONTEXT", value_parser = context_name, requires = "use_schema_registry")]
+    schema_context: Option<String>,
+}
+
+/// Parses `key` or `value`. As in rpk, their first letters are enough.
+fn part(typed: &str) -> Result<Part, &'static str> {
+    let found = [("key", Part::Key), ("value", Part::Value)].into_iter().find(|(name, _)| name.starts_with(typed));
+    found.filter(|_| !typed.is_empty()).map(|(_, part)| part).ok_or("expected key, value or key,value")
 }
 
 /// Parses the flags and the topics as the arguments of one of Katomic's commands.
@@ -132,27 +150,30 @@ pub(super) fn in_milliseconds(position: &str) -> String {
     format!("@{}", times.split(':').map(convert).collect::<Vec<_>>().join(":"))
 }
 
-pub(super) fn consume(at: &str, args: &Consume) -> Result<(), String> {
+pub(super) fn consume(profile: &Flags, at: &str, args: &Consume) -> Result<(), String> {
     let topics = topic::select(&mut Client::leader(at)?, &args.topics, args.regex)?;
     if topics.is_empty() {
         return Err("no topic matches".to_owned());
     }
+    let wanted = [Part::Key, Part::Value].map(|part| args.use_schema_registry.contains(&part));
+    let decoder = || Decoder::of_rpk(Admin::of_registry(profile)?, args.schema_context.as_deref(), wanted);
+    let decoder = wanted.contains(&true).then(decoder).transpose()?;
     let mut flags = vec!["--follow".to_owned(), format!("--offset={}", in_milliseconds(&args.offset))];
     flags.extend(args.partitions.iter().map(|list| format!("--partition={list}")));
     flags.extend((args.num > 0).then(|| format!("--count={}", args.num)));
     flags.extend(args.group.iter().map(|group| format!("--group={group}")));
     if args.format != "json" {
         flags.push(format!("--format={}", args.format));
-        return consume::consume(at, &translated(flags, &topics)?, false).map(drop);
+        return consume::consume_formatted(at, &translated(flags, &topics)?, decoder, false).map(drop);
     }
-    let mut render = |record: &Record<'_>, _: u64, out: &mut Vec<u8>| {
+    let mut render = |record: &Record<'_>, _: &Parts, _: u64, out: &mut Vec<u8>| {
         let shown = Shown::new(record, args.meta_only);
         let is_pretty = args.pretty_print != Some(false);
         let json = if is_pretty { serde_json::to_vec_pretty(&shown) } else { serde_json::to_vec(&shown) };
         out.extend(json.expect("it has only strings and numbers"));
         out.push(b'\n');
     };
-    consume::consume_with(at, &translated(flags, &topics)?, &mut render).map(drop)
+    consume::consume_with(at, &translated(flags, &topics)?, decoder, &mut render).map(drop)
 }
 
 /// A record with the fields of rpk's JSON, in their order.

@@ -175,7 +175,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         }
         Command::TrimPrefix(args) => args.run(&mut Client::leader(at)?),
         Command::Produce(args) => records::produce(at, &args).map(|()| String::new().into()),
-        Command::Consume(args) => records::consume(at, &args).map(|()| String::new().into()),
+        Command::Consume(args) => records::consume(flags, at, &args).map(|()| String::new().into()),
     }
 }
 

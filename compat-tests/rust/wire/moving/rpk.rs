@@ -69,7 +69,8 @@ fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
         rpk.fails(line, "is not supported by Katomic's rpk");
     }
     rpk.fails("registry exporter list", "`exporter` is not supported");
-    rpk.fails("topic consume a --use-schema-registry", "does not encode or decode");
+    rpk.fails("topic produce a --schema-id 1", "does not encode records");
+    rpk.fails("topic consume a --use-schema-registry=both", "expected key, value or key,value");
     rpk.fails("topic list -X colour=red", "-X colour is not supported");
     rpk.fails("topic list -X tls.insecure_skip_verify=true", "insecure_skip_verify is not supported");
     rpk.fails("topic list --config absent.yaml", "no such file");

@@ -80,8 +80,12 @@ fn work(member: &mut Member<'_>, printer: &mut Printer<'_, '_>) -> Result<(), St
     let (mut failing_since, mut idle_since) = (None::<Instant>, Instant::now());
     while printer.wants_more() && !IS_INTERRUPTED.load(Ordering::Relaxed) {
         let before = printer.count;
-        let is_over = round(member, printer)
-            .and_then(|()| Ok(printer.count == before && !member.wanted.follows && is_at_end(member, idle_since)?));
+        let is_over = round(member, printer).and_then(|()| {
+            Ok(printer.count == before
+                && printer.wants_more()
+                && !member.wanted.follows
+                && is_at_end(member, idle_since)?)
+        });
         if printer.count > before || is_over.is_err() {
             idle_since = Instant::now();
         }
@@ -107,7 +111,7 @@ fn work(member: &mut Member<'_>, printer: &mut Printer<'_, '_>) -> Result<(), St
 /// Fetches once, prints, and accepts what was printed, even if another partition has failed.
 fn round(member: &mut Member<'_>, printer: &mut Printer<'_, '_>) -> Result<(), Failure> {
     let (mut printed, mut result) = (Vec::new(), Ok(()));
-    for topic in member.fetch((printer.count_max - printer.count).min(RECORDS_MAX) as i32)? {
+    for topic in member.fetch(printer.room().min(RECORDS_MAX) as i32)? {
         for data in &topic.partitions {
             let (name, mut offsets) = (member.topic_name(topic.topic_id), Vec::new());
             let place = format!("{name}-{}", data.partition_index);
@@ -137,11 +141,8 @@ fn print_acquired(
     // The broker has applied the group's isolation level.
     let (place, aborted) = ((topic, data.partition_index), &mut AbortedFilter::default());
     let read = read_from(place, batches, aborted, &mut next, RECORD_BYTES_MAX, |record| {
-        let goes_on = printer.wants_more() && record.offset < all.end;
-        if goes_on && acquired.clone().any(|offsets| offsets.contains(&record.offset)) {
-            printer.add(record, &mut out);
-        }
-        goes_on
+        let is_acquired = acquired.clone().any(|offsets| offsets.contains(&record.offset));
+        printer.wants_more() && record.offset < all.end && (!is_acquired || printer.add(record, &mut out))
     });
     printer.is_open &= print(&out)?;
     if printer.is_open {

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use crate::cli::records::registry::context_name;
 use crate::cli::rpk::admin::{Admin, escaped};
 use crate::cli::rpk::print::{Format, Reply, plain, table};
 use crate::cli::rpk::{NOT_DELETED, confirm};
@@ -31,13 +32,6 @@ pub(in crate::cli::rpk) enum Command {
         #[arg(long)]
         no_confirm: bool,
     },
-}
-
-fn context_name(typed: &str) -> Result<String, &'static str> {
-    if typed.is_empty() || typed.contains(':') {
-        return Err("expected a name without colons, such as .staging");
-    }
-    Ok(format!(".{}", typed.strip_prefix('.').unwrap_or(typed)))
 }
 
 /// Returns the start of a subject that names its context, such as `:.eu:`, or nothing.
