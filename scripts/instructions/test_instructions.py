@@ -19,7 +19,9 @@ EXPECTED = Path(__file__).with_name("expected.json")
 BOUND = 0.05
 TRIALS, WRITES = 6, 150
 # The fetches read all that the produce trials wrote.
-OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES}
+OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
+# The most that the commit ring may take of an operation.
+RING_SHARES = {"produce": 0.003, "fan_out": 0.02}
 BATCH_RECORDS = 10
 VALUE = bytes(range(256)) * 2
 TIMEOUT = 60
@@ -54,6 +56,18 @@ class Client:
             self.transactional.produce("transactions", VALUE, partition=0)
             self.transactional.commit_transaction(TIMEOUT)
 
+    def fan_out(self, count: int) -> None:
+        """Commits two outputs with a group's offset."""
+        consumer = Consumer({"bootstrap.servers": self.address, "group.id": "workers"})
+        group = consumer.consumer_group_metadata()
+        consumer.close()
+        for offset in range(count):
+            self.transactional.begin_transaction()
+            for topic in ("transactions", "plain"):
+                self.transactional.produce(topic, VALUE, partition=0)
+            self.transactional.send_offsets_to_transaction([TopicPartition("plain", 0, offset + 1)], group, TIMEOUT)
+            self.transactional.commit_transaction(TIMEOUT)
+
     def fetch(self, count: int) -> None:
         """Reads the produced batches, one for each Fetch."""
         consumer = Consumer({"bootstrap.servers": self.address, "group.id": "unused", "enable.auto.commit": False,
@@ -64,8 +78,20 @@ class Client:
         consumer.close()
 
 
-def count(pid: int, folder: Path, work: Callable[[int], None]) -> int:
-    """Returns the node's instructions for each operation."""
+def start(case, *settings: str) -> Node:
+    # Reading the debug information would take longer than the run.
+    run("strip", "--wildcard", "--keep-symbol=*CommitRing*_apply*", "-o", "katomic", case.binary)
+    node = Node(case, ["katomic.threads.network=1", "katomic.checkpoint.interval.ms=3600000", *settings])
+    node.settings += ["katomic.raft.heartbeat.interval.ms=250", "katomic.raft.election.timeout.ms=1000"]
+    node.program = ["valgrind", "-q", "--tool=callgrind", "--callgrind-out-file=counts", "--fair-sched=yes"]
+    node.program += ["--compress-strings=no", f"--vgdb-prefix={case.home}/vgdb", "./katomic"]
+    node.variables = {"GLIBC_TUNABLES": TUNABLES}
+    node.start().cli("topic", "create", "plain", "transactions", "--partitions", 1)
+    return node
+
+
+def count(pid: int, folder: Path, work: Callable[[int], None]) -> tuple[int, int, int]:
+    """Returns the node's instructions for each operation: all, and the commit ring's before and after apply."""
     vgdb = ["vgdb", f"--vgdb-prefix={folder}/vgdb", f"--pid={pid}"]
     run(*vgdb, "zero")
     operations = OPERATIONS[work.__name__]
@@ -74,9 +100,15 @@ def count(pid: int, folder: Path, work: Callable[[int], None]) -> int:
     time.sleep(0.1)
     run(*vgdb, "dump")
     newest = max(folder.glob("counts.*"), key=lambda file: int(file.suffix[1:]))
-    total = re.search(r"^totals: (\d+)", newest.read_text(), re.MULTILINE)
+    profile = newest.read_text()
+    total = re.search(r"^totals: (\d+)", profile, re.MULTILINE)
     assert total, f"{newest} has no total"
-    return int(total[1]) // operations
+
+    def inclusive(method: str) -> int:
+        calls = re.findall(rf"^cfn=.*CommitRing.*{method}[^'\n]*\ncalls=.*\n\S+ (\d+)", profile, re.MULTILINE)
+        return sum(map(int, calls)) // operations
+
+    return int(total[1]) // operations, inclusive("before_apply"), inclusive("after_apply")
 
 
 @mark.stage("instructions", update="no")
@@ -85,20 +117,30 @@ def count(pid: int, folder: Path, work: Callable[[int], None]) -> int:
 @mark.profile("release")
 @mark.needs("valgrind")
 def test_each_count_is_near_the_stored_one(case, size):
-    # Reading the debug information would take longer than the run.
-    run("strip", "-o", "katomic", case.binary)
-    node = Node(case, ["katomic.threads.network=1", "katomic.checkpoint.interval.ms=3600000"])
-    node.settings += ["katomic.raft.heartbeat.interval.ms=250", "katomic.raft.election.timeout.ms=1000"]
-    node.program = ["valgrind", "-q", "--tool=callgrind", "--callgrind-out-file=counts", "--fair-sched=yes"]
-    node.program += [f"--vgdb-prefix={case.home}/vgdb", "./katomic"]
-    node.variables = {"GLIBC_TUNABLES": TUNABLES}
-    node.start().cli("topic", "create", "plain", "transactions", "--partitions", 1)
+    node = start(case)
     client, stored = Client(node.kafka), json.loads(EXPECTED.read_text())
     works = (client.produce, client.transaction, client.fetch)
-    counts = {work.__name__: min(count(node.pid, case.home, work) for _ in range(TRIALS)) for work in works}
+    counts = {work.__name__: min(count(node.pid, case.home, work)[0] for _ in range(TRIALS)) for work in works}
     print(counts)
     if size.update == "yes":
         stored[platform.machine()] = counts
         EXPECTED.write_text(json.dumps(stored, indent=2) + "\n")
     expected = approx(stored.get(platform.machine(), {}), rel=BOUND)
     assert counts == expected, "if the change is intended, store it with --size update=yes"
+
+
+@mark.stage("ring-instructions")
+@mark.extended
+@mark.profile("release")
+@mark.needs("valgrind")
+def test_the_commit_ring_takes_a_small_share(case):
+    """Both counts are of the same run, because two runs differ by more than the ring costs."""
+    node = start(case, "katomic.page.records=true")
+    client = Client(node.kafka)
+    for work in (client.produce, client.fan_out):
+        total, before, after = min(count(node.pid, case.home, work) for _ in range(2))
+        print(f"{work.__name__}: the ring takes {before + after} of {total} instructions")
+        assert min(before, after) > 0, "the profile lacks a method of the ring"
+        assert before + after <= RING_SHARES[work.__name__] * total
+    newest = node.json("/v1/overview/entries?q=workers")["rows"][0]
+    assert (newest["inputs"]["count"], newest["outputs"]["count"]) == (1, 2), "the ring was on"

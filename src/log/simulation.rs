@@ -9,6 +9,7 @@ use super::archive::{ArchiveOptions, ArchiveTimes};
 pub use super::offline::restore::{RestoreError, RestoreOptions, RestoreReport, Tiered, Until, restore};
 pub use super::peers::store_report::StoreReport;
 pub use super::raft::applied::{Applied, take_applied};
+pub use super::raft::commits::codec::{Commit, Input, Span};
 use super::{Archiving, Log};
 use crate::segments::{Segments, Stable};
 use crate::state::Machine;
@@ -116,6 +117,16 @@ impl Log {
     /// Keeps this node from starting elections until the result is dropped.
     pub fn hold_elections(&self) -> Box<dyn Send> {
         Box::new(self.node.peers.elections().open_ballot())
+    }
+
+    /// Turns the commit ring on.
+    pub fn start_commit_ring(&self, bytes: usize) {
+        self.keep_commits(bytes);
+    }
+
+    /// Returns the index from which the ring claims to have every commit, and those below `before`, newest first.
+    pub fn commit_ring(&self, before: u64) -> Option<(u64, impl Iterator<Item = Commit>)> {
+        Some((self.commits().reach()?.first_index, self.commits().below(before)))
     }
 
     /// Starts the scrub of the segments at this many bytes per second.

@@ -21,6 +21,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::task::JoinHandle;
 
 use super::disk::DIR;
+use super::invariants::commit_ring::RING_BYTES;
 use super::network::{ConnId, RequestId};
 use super::records::{Record, records_in};
 
@@ -108,6 +109,7 @@ impl Node {
                 Err(error) => return Some(format!("does not start: {error}")),
             };
             log.scrub(1 << 20);
+            log.start_commit_ring(RING_BYTES);
             let _ = is_open.send(Open { log: log.clone(), segments: segments.clone() });
             tokio::select! {
                 error = log.failed() => return Some(error),

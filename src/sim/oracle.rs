@@ -13,6 +13,7 @@ use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outco
 use katomic::types::{LogIndex, ProducerIdAndEpoch, TopicPartition};
 
 use super::invariants;
+use super::invariants::commit_ring::Commits;
 use super::invariants::markers::SendOrder;
 use super::invariants::mirrors::Phase;
 use super::invariants::settled_once::Queues;
@@ -130,6 +131,7 @@ pub struct Oracle {
     pub txns: Vec<Txn>,
     pub send_order: SendOrder,
     pub queues: Queues,
+    pub commits: Commits,
     /// The id and the phase of the link.
     pub link: Option<(LogIndex, Phase)>,
     pub batches: BTreeMap<BatchNumber, Sent>,
@@ -276,6 +278,7 @@ impl Oracle {
             }
             self.follow(applied, &records);
         }
+        invariants::commit_ring::applied(&mut self.commits, applied, &records);
         self.canon.push(canon);
         self.states.iter_mut().for_each(|states| states.push(applied.machine.clone()));
     }

@@ -9,6 +9,7 @@ mod load;
 mod losses;
 mod mirrors;
 mod one_round;
+mod page;
 mod real;
 mod residents;
 #[path = "../../../src/sim/rng.rs"]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::leader::RetentionLimits;
 use crate::leader::cleanup::retention_window::{self, Found, Only};
 use crate::log::Log;
+use crate::log::raft::commits::CommitRing;
 use crate::log::raft::recent::{self, AppliedEntry};
 use crate::state::Machine;
 
@@ -60,6 +61,16 @@ impl Log {
     /// Sets how many bytes per second the scrub reads. 0 turns it off.
     pub(crate) fn set_scrub_rate(&self, bytes_per_second: u64) {
         self.node.replica.segments().set_scrub_rate(bytes_per_second);
+    }
+
+    /// Sets the most memory of the commit ring. 0 turns it off, and empties it. Locks the state for reading.
+    pub(crate) fn keep_commits(&self, bytes: usize) {
+        self.read(|machine| self.commits().resize(machine, bytes));
+    }
+
+    /// Returns the inputs and outputs of the latest commits.
+    pub(crate) fn commits(&self) -> &CommitRing {
+        &self.node.replica.commits
     }
 
     /// Returns the applied entries below the index `before`, newest first, down to the first one that is not purged.

@@ -12,6 +12,7 @@ use openraft::EntryPayload;
 use openraft::storage::ApplyResponder;
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
+use super::commits::CommitRing;
 use super::log_hash::LogHash;
 use super::types::{LogId, RaftEntry, StoredMembership, TypeConfig, index_and_term, log_id};
 use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
@@ -33,6 +34,7 @@ pub struct Replica {
     membership: Mutex<StoredMembership>,
     /// Extended inside the machine's write lock, like the membership.
     log_hash: Mutex<LogHash>,
+    pub(in crate::log) commits: CommitRing,
     /// Only openraft's test suite applies entries that are not consecutive.
     pub(in crate::log) allows_gaps: bool,
 }
@@ -46,7 +48,8 @@ impl Replica {
             segments.publish(index);
         }
         let (machine, membership) = (RwLock::new(machine), Mutex::new(membership));
-        Self { machine, segments, membership, log_hash: Mutex::default(), allows_gaps: false }
+        let (log_hash, commits) = Default::default();
+        Self { machine, segments, membership, log_hash, commits, allows_gaps: false }
     }
 
     /// Locks the state for reading, which blocks apply. Never take this lock twice in one thread.
@@ -91,6 +94,7 @@ impl Replica {
         }
         let old = std::mem::replace(&mut *place, machine);
         *self.membership.lock() = membership;
+        self.commits.restart(&place);
         drop(place);
         // The old state may be large, so it is dropped outside the lock.
         drop(old);
@@ -124,6 +128,9 @@ impl Replica {
             let level = machine.feature_level();
             let is_next = machine.applied().is_none_or(|(last, _)| last.0 + 1 == index.0);
             assert!(is_next || self.allows_gaps, "apply skips no entry");
+            if let EntryPayload::Normal(proposal) = &entry.payload {
+                self.commits.before_apply(&machine, &proposal.entry().command);
+            }
             let (effects, outcome) = match &entry.payload {
                 EntryPayload::Normal(proposal) => {
                     let (effects, outcome) = machine.apply(index, term, proposal.entry());
@@ -131,6 +138,7 @@ impl Replica {
                         trail.reached(Moment::Committed, started);
                         trail.reached(Moment::Applied, Instant::now());
                     }
+                    self.commits.after_apply(&machine, &proposal.entry().command, &effects, &outcome);
                     (effects, outcome)
                 }
                 EntryPayload::Blank => (machine.apply_blank_with_effects(index, term), Outcome::Done),

@@ -1,6 +1,7 @@
 //! The invariants, one in each file. A violation panics.
 
 pub mod aborted_read;
+pub mod commit_ring;
 pub mod conditions_hold;
 pub mod dense_offsets;
 pub mod duplicate;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::super::disk::{self, Behaviour, DIR, SlowDisk};
 use super::super::faults::Fault;
-use super::super::invariants::{durable_majority, reads, stale_leader};
+use super::super::invariants::{commit_ring, durable_majority, reads, stale_leader};
 use super::super::mutants::Mutant;
 use super::super::network::ConnId;
 use super::super::node::{Node, NodeId};
@@ -197,13 +197,18 @@ impl World {
 
     /// Shows the oracle what a node has applied, then sends its responses.
     pub(super) fn observe(&mut self, node: NodeId) {
-        for applied in simulation::take_applied() {
+        let all = simulation::take_applied();
+        let indexes = all.first().zip(all.last()).map(|(first, last)| first.index.0..last.index.0 + 1);
+        for applied in all {
             if applied.index.0 == self.oracle.canon.len() as u64 {
                 durable_majority::applied(&self.places, self.voters, &applied);
             }
             self.trace.mix(applied.index.0 << 8 | node as u64);
             self.oracle.applied(node, &applied);
             self.places[node].node.iter_mut().for_each(|running| running.applied += 1);
+        }
+        if let Some((running, indexes)) = self.places[node].node.as_ref().zip(indexes) {
+            running.with(|log| commit_ring::check(&mut self.oracle.commits, node, log, indexes));
         }
         self.collect_responses(node);
     }

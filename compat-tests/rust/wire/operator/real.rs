@@ -74,6 +74,7 @@ impl Cluster for Site {
             settings.is_tiering
         );
         words.extend(self.http.get(node).map(|at| format!(" --pandaproxy-addr {at} {}", super::one_round::SETTINGS)));
+        words.extend(self.http.get(node).map(|_| " --set katomic.page.records=true"));
         words.extend(self.source.as_ref().map(|source| format!(" --set {}", source.setting())));
         words.extend(settings.backup_seconds.map(|seconds| format!(" --set katomic.backup.retention.ms={seconds}s")));
         words.extend((!settings.is_upgraded).then_some(" --set katomic.feature.level.max=1"));
@@ -174,6 +175,7 @@ impl Cluster for Site {
     fn use_clients(&mut self) {
         self.give_residents_a_turn();
         self.give_workers_a_turn(false);
+        self.check_page();
     }
 
     fn empty_queues(&mut self) {

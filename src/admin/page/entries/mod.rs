@@ -6,118 +6,146 @@
 //! Entries do not contain the offsets of their records, because apply assigns them. The partitions' tails know each
 //! batch's log index, so the offsets come from there. A large transaction leaves the tails at once, but its producer's
 //! state remembers its last batches. Offsets that neither knows any more are null.
+//!
+//! For a [`Viewer`], the commit ring adds each commit's inputs and outputs, and the commits that the log has purged.
 
+mod flow;
+mod rights;
+mod scan;
 mod summary;
 
-use std::collections::BTreeMap;
-use std::io;
-
-use axum::Json;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::access::{Access, Denied};
 use super::names::{Search, short};
-use super::{Params, Reply, params, read_blocking};
+use super::{Params, ROWS_MAX, Reply, params, read_blocking};
 use crate::admin::cluster::refused;
 use crate::admin::{AdminState, Modules};
-use crate::log::entry::Stored;
-use crate::log::raft::recent::AppliedEntry;
 use crate::state::Machine;
 use crate::state::producers::sequences_between;
-use crate::types::{LogIndex, TopicPartition};
-use summary::{Sent, Summary, staged};
+use crate::state::security::Viewer;
+use crate::types::{LogIndex, PartitionId, TopicPartition};
+use scan::{Record, Wanted};
+use summary::{Sent, Summary};
 
-/// The most rows of a response, and the most items of each list in a row.
-const ROWS_MAX: usize = 50;
+/// The most items of each list in a row.
 const ITEMS_MAX: usize = 20;
 
-/// A request stops reading after this many entries or bytes.
-const SCAN_ENTRIES_MAX: usize = 2_000;
-const SCAN_BYTES_MAX: usize = 16 << 20;
+const USAGE: &str = "use q and before; or index, with an optional skip; or topic, partition and offset, with an optional \
+                     before. No number may be negative";
 
 /// Which entries to list.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EntriesParams {
     /// Text in an entry's kind, or in one of its names.
-    #[serde(default)]
-    q: Search,
+    q: Option<Search>,
     /// Only entries below this index.
     before: Option<u64>,
+    /// Only this entry.
+    index: Option<u64>,
+    /// How many of its inputs and outputs to leave out.
+    skip: Option<usize>,
+    /// Only the commits that wrote or consumed this record.
+    topic: Option<String>,
+    partition: Option<PartitionId>,
+    offset: Option<i64>,
+}
+
+impl EntriesParams {
+    fn names_entry(&self) -> bool {
+        self.index.is_some() || self.skip.is_some()
+    }
+
+    fn names_record(&self) -> bool {
+        self.topic.is_some() || self.partition.is_some() || self.offset.is_some()
+    }
+
+    /// Returns the entry or the record that is named, if any.
+    fn named(&self, machine: &Machine, viewer: &Viewer) -> Result<Option<Wanted<'static>>, Reply> {
+        match *self {
+            _ if !self.names_entry() && !self.names_record() => Ok(None),
+            Self { index: Some(index), q: None, before: None, .. } if !self.names_record() => {
+                Ok(Some(Wanted::Index(index)))
+            }
+            Self {
+                topic: Some(ref name),
+                partition: Some(partition @ 0..),
+                offset: Some(offset @ 0..),
+                q: None,
+                ..
+            } if !self.names_entry() => {
+                let topic = machine.topics().named(name).filter(|_| viewer.reads_topic(machine, name));
+                let of = topic.map(|topic| TopicPartition { topic: topic.id, partition });
+                let unknown = || refused(StatusCode::NOT_FOUND, "the partition does not exist, or you may not read it");
+                let of = of.filter(|of| machine.topics().partition(*of).is_some()).ok_or_else(unknown)?;
+                Ok(Some(Wanted::Record(Record(of, offset))))
+            }
+            _ => Err(refused(StatusCode::BAD_REQUEST, USAGE)),
+        }
+    }
 }
 
 /// `GET /v1/overview/entries`
-pub(super) async fn entries(State(state): State<AdminState>, query: Params<EntriesParams>) -> Result<Reply, Reply> {
-    let Query(params) = params(query)?;
-    let read = read_blocking(state, move |modules| match latest(modules, &params) {
+pub(super) async fn entries(
+    State(state): State<AdminState>,
+    Extension(access): Extension<Access>,
+    query: Params<EntriesParams>,
+) -> Result<Reply, Denied> {
+    let params = match params(query) {
+        Ok(Query(params)) => params,
+        Err(reply) => return Ok(reply),
+    };
+    let viewer = if params.names_entry() || params.names_record() { Some(access?) } else { access.ok() };
+    let read = read_blocking(state, move |modules| match answer(modules, params, viewer.as_ref()) {
         Ok(answer) => (StatusCode::OK, Json(answer)),
-        Err(error) => refused(StatusCode::INTERNAL_SERVER_ERROR, &format!("the log cannot be read: {error}")),
+        Err(reply) => reply,
     });
     Ok(read.await)
 }
 
-/// Returns the rows, and as `older` the value of `before` that continues them. It is null at the log's beginning.
-fn latest(modules: &Modules, params: &EntriesParams) -> io::Result<Value> {
-    let entries = modules.log.applied_entries(params.before.unwrap_or(u64::MAX));
-    // Copied after the newest entry was chosen, so it has every topic that was not deleted.
+/// Returns the rows, and as `older` the value of `before` that continues them. It is null after the last.
+fn answer(modules: &Modules, params: EntriesParams, viewer: Option<&Viewer>) -> Result<Value, Reply> {
     let machine = modules.log.read(Clone::clone);
-    let mut scan = Scan { machine: &machine, search: &params.q, rows: Vec::new(), found: 0, waiting: BTreeMap::new() };
-    let (mut bytes, mut older) = (0, None);
-    for (count, entry) in (1..).zip(entries) {
-        let entry = entry?;
-        bytes += entry.bytes;
-        scan.add(&entry);
-        let is_complete = scan.found >= ROWS_MAX && scan.waiting.is_empty();
-        if is_complete || count >= SCAN_ENTRIES_MAX || bytes >= SCAN_BYTES_MAX {
-            older = Some(entry.index.0);
-            break;
-        }
+    let named = viewer.map_or(Ok(None), |viewer| params.named(&machine, viewer))?;
+    let search = params.q.unwrap_or_default();
+    let wanted = named.unwrap_or(Wanted::Matching(&search));
+    // A later entry could name a topic that this state lacks.
+    let last_index = machine.applied().map(|(index, _)| index.0);
+    let before = params.index.map(|index| index.saturating_add(1)).or(params.before).unwrap_or(u64::MAX);
+    let before = before.min(last_index.map_or(0, |last| last + 1));
+    let (rows, older) = scan::rows(&modules.log, &machine, viewer, wanted, before)
+        .map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, &format!("the log cannot be read: {error}")))?;
+    if rows.is_empty() && params.index.is_some() {
+        return Err(refused(StatusCode::NOT_FOUND, "this node does not list that entry, or you may not see it"));
     }
-    let mut rows = scan.rows;
-    rows.retain(|row| row.matches(&machine, &params.q));
-    if rows.len() >= ROWS_MAX {
-        rows.truncate(ROWS_MAX);
-        older = rows.last().map(|row| row.index.0);
-    }
-    let rows: Vec<Value> = rows.iter().map(|row| render(modules, &machine, row)).collect();
-    Ok(json!({ "rows": rows, "older": older }))
-}
-
-/// Collects rows from entries, newest first.
-struct Scan<'a> {
-    machine: &'a Machine,
-    search: &'a Search,
-    /// The entries that match the search, and the commits that may match once their steps are known.
-    rows: Vec<Summary>,
-    /// How many rows matched when they were added.
-    found: usize,
-    /// The positions in `rows` of the commits that miss steps, by transactional id.
-    waiting: BTreeMap<String, usize>,
-}
-
-impl Scan<'_> {
-    fn add(&mut self, entry: &AppliedEntry) {
-        if let Stored::Command(stored) = &entry.content
-            && let Some((id, batches)) = staged(&stored.command)
-            && let Some(commit) = self.waiting.get(id).map(|at| &mut self.rows[*at])
-        {
-            commit.add_step(entry, batches);
-            if commit.steps_missing == 0 {
-                self.waiting.remove(id);
+    let skip = params.skip.unwrap_or(0);
+    let shown = skip..skip.saturating_add(if params.index.is_some() { ROWS_MAX } else { ITEMS_MAX });
+    let rows = rows.into_iter().map(|summary| {
+        let mut row = render(modules, &machine, &summary);
+        if let Some(commit) = summary.commit {
+            if let Wanted::Record(record) = wanted {
+                row["wrote"] = json!(record.is_output_of(&commit));
+                row["consumed"] = json!(record.is_input_of(&commit));
             }
+            flow::render(&machine, commit, &shown, &mut row);
+        } else if viewer.is_some() {
+            ["inputs", "outputs", "is_partial"].into_iter().for_each(|field| row[field] = Value::Null);
         }
-        let Some(row) = Summary::of(entry).filter(|_| self.found < ROWS_MAX) else { return };
-        let (matches, is_waiting) = (row.matches(self.machine, self.search), row.steps_missing > 0);
-        if let Some(id) = row.transactional_id.clone().filter(|_| is_waiting) {
-            self.waiting.insert(id, self.rows.len());
-        }
-        if matches || is_waiting {
-            self.found += usize::from(matches);
-            self.rows.push(row);
-        }
+        row
+    });
+    let mut answer = json!({ "rows": Vec::from_iter(rows), "older": older });
+    if viewer.is_some() {
+        answer["ring"] = modules.log.commits().reach().map_or(
+            Value::Null,
+            |reach| json!({ "first_index": reach.first_index, "last_index": last_index, "since_ms": reach.since_ms }),
+        );
     }
+    Ok(answer)
 }
 
 fn render(modules: &Modules, machine: &Machine, row: &Summary) -> Value {
@@ -144,7 +172,7 @@ fn render(modules: &Modules, machine: &Machine, row: &Summary) -> Value {
         "transactional_id": row.transactional_id.as_deref().map(short),
         "steps": row.steps, "steps_missing": row.steps_missing,
         "topics": items(row.topic_names(machine).into_iter(), |name| json!(name)),
-        "names": items(row.names.iter(), |name| json!(short(name))),
+        "names": items(row.names().into_iter(), |name| json!(short(name))),
         "partitions": partitions, "group_offsets": group_offsets,
     })
 }
