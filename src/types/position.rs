@@ -1,5 +1,6 @@
 //! Positions in a partition as people write them: ends, offsets, dates and durations, and ranges of these.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 // It checks and converts dates from 1970 to 9999, which covers Kafka's timestamps.
@@ -102,11 +103,12 @@ pub(crate) fn duration(typed: &str) -> Option<i64> {
 
 /// Parses RFC 3339 into milliseconds since 1970. The seconds, the time of day and the zone (UTC) may be left out.
 fn parse_date(typed: &str) -> Option<i64> {
-    let pattern = concat!(
+    const PATTERN: &str = concat!(
         r"^(\d{4})-(\d\d)-(\d\d)(?:[Tt ](\d\d):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?",
         r" ?(?:[Zz]|UTC|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?)?$"
     );
-    let parts = regex::Regex::new(pattern).expect("the pattern is valid").captures(typed)?;
+    static DATE: LazyLock<regex::Regex> = LazyLock::new(|| regex::Regex::new(PATTERN).expect("the pattern is valid"));
+    let parts = DATE.captures(typed)?;
     let part = |at: usize| parts.get(at).map_or(Some(0), |part| part.as_str().parse::<u8>().ok());
     let date = DateTime::new(parts[1].parse().ok()?, part(2)?, part(3)?, part(4)?, part(5)?, part(6)?).ok()?;
     let ms = parts.get(7).map_or(Some(0), |fraction| number(&format!("{:0<3.3}", fraction.as_str())))?;
