@@ -26,6 +26,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 const REPORT_CHANGE_AFTER: Duration = Duration::from_secs(5);
 /// How long a join waits for a newly elected leader to start its term.
 const TERM_STARTS_WITHIN: Duration = Duration::from_secs(2);
+/// How often a raise is tried before a term starts without it.
+const TRIES_BEFORE_TERM: u32 = 25;
 
 /// The highest level that the members allow.
 #[derive(Debug, PartialEq, Eq)]
@@ -80,9 +82,7 @@ impl Membership {
         let mut held_back = HeldBackLog::default();
         loop {
             if let Some(term) = sequencer.term_to_raise_in() {
-                let members = self.peers.named();
-                let limit = self.ask_members(&members).await;
-                self.raise_to(term, limit.level, &members).await;
+                let limit = self.check_and_raise(term).await;
                 sequencer.end_feature_check(term);
                 held_back.report(sequencer.feature_level(), &limit);
             }
@@ -93,6 +93,22 @@ impl Membership {
             }
             // The timeout is the usual case: it is the pause between two checks.
             let _ = tokio::time::timeout(CHECK_EVERY, sequencer.feature_check_wanted()).await;
+        }
+    }
+
+    /// A try fails if the periodic check has the lock, or Raft's metrics lag. A term that waits for the raise must not
+    /// start because of that: its first clients would be refused what the members support.
+    async fn check_and_raise(&self, term: Term) -> Limit {
+        let (sequencer, mut tries) = (&self.transfer.sequencer, 1..TRIES_BEFORE_TERM);
+        loop {
+            let members = self.peers.named();
+            let limit = self.ask_members(&members).await;
+            self.raise_to(term, limit.level, &members).await;
+            let term_waits = sequencer.leads(term) && sequencer.feature_level_for_joining().is_none();
+            if !term_waits || sequencer.feature_level() >= limit.level || tries.next().is_none() {
+                return limit;
+            }
+            tokio::time::sleep(CHECK_EVERY / 10).await;
         }
     }
 

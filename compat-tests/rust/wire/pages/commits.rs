@@ -5,7 +5,7 @@ use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use serde_json::{Value, json};
 
 use super::columns;
-use super::entries::{NO_CHECKPOINT, entries, node, stage_offset};
+use super::entries::{NO_CHECKPOINT, entries, stage_offset};
 use crate::atomic::{LISTENER, post};
 use crate::client::{NO_PID, batch};
 use crate::harness::http::Reply;
@@ -21,7 +21,7 @@ const ON: &str = "katomic.page.records=true";
 
 /// Starts a node with five records in `in`, and the topic `out` with these settings.
 fn start(settings: &[&str], out: &[(&str, &str)]) -> Option<Broker> {
-    let broker = node(&[&[ON, LISTENER], settings].concat())?;
+    let broker = Broker::own(&[&[ON, LISTENER], settings].concat())?;
     let mut client = broker.connect();
     client.create_with("in", &[]);
     client.create_with("out", out);
@@ -200,7 +200,7 @@ fn bad_queries_for_commits_are_refused() {
 
 #[test]
 fn a_node_that_shows_no_records_adds_nothing_to_its_entries() {
-    let Some(broker) = node(&[NO_CHECKPOINT, LISTENER, "katomic.page.records=false"]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT, LISTENER, "katomic.page.records=false"]) else { return };
     write(&broker, &[], &json!({"records": [{"topic": broker.topic(1).as_str(), "value": "v"}]})).ok();
     let seen = entries(&broker, "q=atomic");
     assert_eq!(seen["rows"][0]["kind"], "atomic_write");

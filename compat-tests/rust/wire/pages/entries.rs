@@ -15,13 +15,6 @@ use crate::transactions::{Producer, transactional_id};
 pub(super) const NO_CHECKPOINT: &str = "katomic.checkpoint.interval.ms=3600000";
 const WRITTEN: [&str; 4] = ["topic", "records", "first_offset", "last_offset"];
 
-/// Starts a node, and waits for its feature level, which on a busy machine can rise after the node serves.
-pub(super) fn node(settings: &[&str]) -> Option<Broker> {
-    let broker = Broker::own(settings)?;
-    until("the feature level rises", || broker.metric("katomic_feature_level") >= Some(3.0));
-    Some(broker)
-}
-
 pub(super) fn entries(broker: &Broker, query: &str) -> Value {
     broker.json(&format!("/v1/overview/entries?{query}"))
 }
@@ -36,7 +29,7 @@ pub(super) fn stage_offset(producer: &mut Producer, group: &m::GroupId, topic: &
 #[test]
 fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
     for staging in ["memory", "replicated", "auto"] {
-        let Some(broker) = node(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
+        let Some(broker) = Broker::own(&[NO_CHECKPOINT, &format!("katomic.txn.staging={staging}")]) else { return };
         let mut topics = [broker.topic(1), broker.topic(1)];
         topics.sort();
         let ([first, second], group) = (&topics, members::group());
@@ -69,7 +62,7 @@ fn the_status_page_shows_a_transaction_as_one_entry_in_every_staging_mode() {
 
 #[test]
 fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
-    let Some(broker) = node(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT, "katomic.txn.staging=replicated"]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     let mut producer = Producer::new(&broker, "librdkafka", &transactional_id());
     assert_eq!(producer.add(&[&topic], 3), [0]);
@@ -100,7 +93,7 @@ fn status_page_paging_lists_each_log_entry_once_and_reads_bounded_bytes() {
 
 #[test]
 fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
-    let Some(broker) = node(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT, "katomic.segment.tail.bytes=1048576"]) else { return };
     let (topic, mut client, value) = (broker.topic(1), broker.connect(), "x".repeat(100_000));
     let (other, mut producer) = (broker.topic(1), Producer::new(&broker, "librdkafka", &transactional_id()));
     for round in 0..2 {
@@ -129,7 +122,7 @@ fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
 
 #[test]
 fn status_page_log_entries_hide_users_and_config_values_and_tolerate_deleted_topics() {
-    let Some(broker) = node(&[NO_CHECKPOINT]) else { return };
+    let Some(broker) = Broker::own(&[NO_CHECKPOINT]) else { return };
     let (topic, mut client) = (broker.topic_with(1, &[("redpanda.token", "hunter2")]), broker.connect());
     assert_eq!(change(&mut client, TOPIC, &topic, &[("redpanda.token", SET, Some("hunter3"))], 1), 0);
     let user = m::alter_user_scram_credentials_request::ScramCredentialUpsertion::default().with_name("hunter".into());
