@@ -19,9 +19,18 @@ LINES = [
         "cargo test --locked --profile fast --features simulation --test sim --no-run",
         marks=EXTENDED,
     ),
-    stage("archives", f"scripts/release.sh {platform.machine()}", marks=FULL),
-    stage("archives-arm64", "scripts/release.sh", marks=[*FULL, mark.needs("arm64")]),
-    stage("images", "docker/images.sh", marks=[*FULL, mark.needs("root", "buildah", "debootstrap", "jq")]),
+]
+# The release profile optimises the whole program again for a static link, which takes minutes.
+PROFILES = "release", "fast"
+STATIC = [
+    stage("archives", f"scripts/release.sh {platform.machine()}", marks=FULL, profile=PROFILES),
+    stage("archives-arm64", "scripts/release.sh", marks=[*FULL, mark.needs("arm64")], profile=PROFILES),
+    stage(
+        "images",
+        "docker/images.sh",
+        marks=[*FULL, mark.needs("root", "buildah", "debootstrap", "jq")],
+        profile=PROFILES,
+    ),
 ]
 
 
@@ -34,6 +43,11 @@ def test_optimised_build(binary):
 @mark.parametrize("line", LINES)
 def test_script(line):
     shell(line)
+
+
+@mark.parametrize("line", STATIC)
+def test_static_build(line, size):
+    shell(line, STATIC_PROFILE=size.profile)
 
 
 @mark.stage("releases-build")
