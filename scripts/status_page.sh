@@ -22,7 +22,9 @@ python=$(venv_of "$ROOT/scripts/status_page")
 KATOMIC_BIN=$(katomic_bin)
 export KATOMIC_BIN
 own_cluster page "the nodes' data and output, the screenshots"
-bootstrap=$("$cluster" --dir "$dir" up --no-namespaces --no-disks --no-clock)
+# The stage page-records has the page with records. Without them, a checkpoint would take the log entries from the page.
+bootstrap=$("$cluster" --dir "$dir" up --no-namespaces --no-disks --no-clock \
+  --set katomic.page.records=false --set katomic.checkpoint.interval.ms=3600000)
 admins=$(for n in 1 2 3; do (. "$dir/node-$n/ports" && echo "$HOST:$ADMIN"); done)
 
 "$python" -B "$ROOT/scripts/status_page/check.py" "$dir" "${pictures:=$dir}" "$bootstrap" $admins ||

@@ -1,14 +1,14 @@
 //! Runs the commands of `tutorial.md` in order, on free ports, and checks the records that they print.
 //!
-//! The transaction needs a Python with confluent-kafka. Without one, that section is left to the gate's stage.
+//! The transactions need a Python with confluent-kafka. Without one, their sections are left to the gate's stage.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::store::await_backup;
 use super::{Line, Terminal, all_commands, ports_with_a_digit_behind, retry};
-use crate::harness::http::has_status;
-use crate::harness::{is_foreign, port, until};
+use crate::harness::http::{has_status, json_page};
+use crate::harness::{found, is_foreign, port, until};
 
 /// Returns whether a command belongs to this test.
 pub(super) fn covers(line: &Line) -> bool {
@@ -24,11 +24,12 @@ fn python() -> Option<PathBuf> {
     })
 }
 
-/// Saves the page's Python program, with the address of the terminal's node.
-fn save_program(terminal: &Terminal, page: &Path) {
+/// Saves the Python program that follows its name on the page, with the address of the terminal's node.
+fn save_program(terminal: &Terminal, page: &Path, name: &str) {
     let text = std::fs::read_to_string(page).expect("the page is readable");
+    let (_, text) = text.split_once(name).expect("the page names the program");
     let program = text.split("```").find_map(|block| block.strip_prefix("python\n")).expect("the page has a program");
-    std::fs::write(terminal.dir.path().join("pay.py"), program.replace("127.0.0.1:9092", &terminal.kafka))
+    std::fs::write(terminal.dir.path().join(name), program.replace("127.0.0.1:9092", &terminal.kafka))
         .expect("the directory is writable");
 }
 
@@ -39,6 +40,26 @@ fn expected_records(section: &str) -> &'static [&'static str] {
         "Commit a transaction" => &["0 order 1", "0 payment 3", "1 order 3"],
         _ => &["after the crash", "before the crash"],
     }
+}
+
+/// Requests what the status page shows at the tutorial's steps.
+fn follow_the_order(admin: &str) {
+    let get = |route: &str| {
+        found(route, || json_page(admin, &format!("/v1/overview/{route}")).filter(|it| it["code"].is_null()))
+    };
+    until("the search finds the order and its parcel", || {
+        get("records?topic=orders,shipments&q=order+3")["records"].as_array().is_some_and(|rows| rows.len() == 2)
+    });
+    let commits = get("entries?topic=orders&partition=0&offset=1");
+    let (shipped, paid) = (&commits["rows"][0], &commits["rows"][1]);
+    assert!(paid["transactional_id"] == "pay" && paid["wrote"] == true, "{commits}");
+    assert!(shipped["transactional_id"] == "ship" && shipped["consumed"] == true, "{commits}");
+    let has_value = |topic: &str, offset: &serde_json::Value, value: &str| {
+        get(&format!("records?topic={topic}&from={offset}"))["records"][0]["value"]["text"] == value
+    };
+    let parcel = &shipped["outputs"]["rows"][0]["first_offset"];
+    until("the commit wrote the parcel", || has_value("shipments", parcel, "parcel for order 3"));
+    until("the new order is next", || has_value("orders", &get("lag?name=shipping")["next"][0]["offset"], "order 4"));
 }
 
 #[test]
@@ -54,10 +75,10 @@ fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
     for (section, Line { page, text }) in all_commands().into_iter().filter(|(_, line)| covers(line)) {
         let command =
             text.replace("127.0.0.1:909", &kafka).replace("127.0.0.1:964", &admin).replace("127.0.0.1:3314", &rpc);
-        if section == "Commit a transaction" && python.is_none() {
+        if ["Commit a transaction", "Follow an order"].contains(&section.as_str()) && python.is_none() {
             eprintln!("skipped without confluent-kafka: {command}");
         } else if let Some((python, program)) = python.as_ref().zip(command.strip_prefix("python3 ")) {
-            save_program(&terminal, &page);
+            save_program(&terminal, &page, program);
             terminal.must_work(&format!("timeout 120 '{}' {program}", python.display()), &page);
         } else if let Some(flags) = command.strip_prefix("katomic serve ") {
             (terminal.kafka, terminal.admin) = (port(), port());
@@ -84,9 +105,13 @@ fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
             records.dedup();
             assert_eq!(records, expected_records(&section), "{section}");
             reads += 1;
+        } else if section == "Follow an order" {
+            retry(&terminal, &command);
+            follow_the_order(&terminal.admin);
+            reads += 1;
         } else {
             retry(&terminal, &command);
         }
     }
-    assert_eq!(reads, 3 + usize::from(python.is_some()), "the page reads its records back");
+    assert_eq!(reads, 3 + 2 * usize::from(python.is_some()), "the page reads its records back");
 }
