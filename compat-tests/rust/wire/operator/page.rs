@@ -50,7 +50,7 @@ impl Site {
         load.write(1);
         let leader = self.leader();
         let get = |path: &str| self.page(leader, &format!("/v1/overview/{path}"))?.parse::<Value>().ok();
-        let listed = get("entries")?;
+        let listed = get("entries?purged=true")?;
         let numbers = Vec::from_iter(rows(&listed["rows"]).iter().filter_map(|commit| number_of(load, commit)));
         numbers.first().filter(|newest| **newest == load.number)?;
         let mut is_shown = false;

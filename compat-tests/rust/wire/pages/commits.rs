@@ -163,8 +163,10 @@ fn commits_outlive_the_log_and_are_paged_by_row_and_by_item() {
     let mut indexes = Vec::from_iter([130].into_iter().chain([1; 55]).map(commit));
     let wide = format!("index={}", indexes[0]);
     until("the log is purged", || entries(&broker, &wide)["rows"][0]["bytes"].is_null());
+    assert_eq!(entries(&broker, "q=g129")["rows"], json!([]), "purged commits are listed only on request");
     indexes.push(commit(1));
-    let last_items = [("q=g129", 19, "g019"), (&wide, 99, "g099"), (&format!("{wide}&skip=100"), 29, "g129")];
+    let last_items =
+        [("q=g129&purged=true", 19, "g019"), (&wide, 99, "g099"), (&format!("{wide}&skip=100"), 29, "g129")];
     for (query, last, group) in last_items {
         let inputs = &entries(&broker, query)["rows"][0]["inputs"];
         assert_eq!(
@@ -176,7 +178,7 @@ fn commits_outlive_the_log_and_are_paged_by_row_and_by_item() {
     assert!(ring["first_index"].as_u64() <= indexes[0].as_u64() && ring["last_index"].as_u64() >= indexes[56].as_u64());
     let mut older = Some(u64::MAX);
     while let Some(before) = older {
-        let page = entries(&broker, &format!("q=atomic&before={before}"));
+        let page = entries(&broker, &format!("q=atomic&purged=true&before={before}"));
         assert!(page["rows"][50].is_null());
         page["rows"].as_array().unwrap().iter().for_each(|row| assert_eq!(row["index"], indexes.pop().unwrap()));
         older = page["older"].as_u64();

@@ -7,7 +7,7 @@
 //! batch's log index, so the offsets come from there. A large transaction leaves the tails at once, but its producer's
 //! state remembers its last batches. Offsets that neither knows any more are null.
 //!
-//! For a [`Viewer`], the commit ring adds each commit's inputs and outputs, and the commits that the log has purged.
+//! For a [`Viewer`], the commit ring adds each commit's inputs and outputs, and on request the purged commits.
 
 mod flow;
 mod rights;
@@ -46,6 +46,9 @@ pub(super) struct EntriesParams {
     q: Option<Search>,
     /// Only entries below this index.
     before: Option<u64>,
+    /// Goes on with the commits that the log has purged. Their rows lack values that earlier releases always had.
+    #[serde(default)]
+    purged: bool,
     /// Only this entry.
     index: Option<u64>,
     /// How many of its inputs and outputs to leave out.
@@ -63,6 +66,10 @@ impl EntriesParams {
 
     fn names_record(&self) -> bool {
         self.topic.is_some() || self.partition.is_some() || self.offset.is_some()
+    }
+
+    fn needs_ring(&self) -> bool {
+        self.purged || self.names_entry() || self.names_record()
     }
 
     /// Returns the entry or the record that is named, if any.
@@ -100,7 +107,7 @@ pub(super) async fn entries(
         Ok(Query(params)) => params,
         Err(reply) => return Ok(reply),
     };
-    let viewer = if params.names_entry() || params.names_record() { Some(access?) } else { access.ok() };
+    let viewer = if params.needs_ring() { Some(access?) } else { access.ok() };
     let read = read_blocking(state, move |modules| match answer(modules, params, viewer.as_ref()) {
         Ok(answer) => (StatusCode::OK, Json(answer)),
         Err(reply) => reply,
@@ -112,13 +119,13 @@ pub(super) async fn entries(
 fn answer(modules: &Modules, params: EntriesParams, viewer: Option<&Viewer>) -> Result<Value, Reply> {
     let machine = modules.log.read(Clone::clone);
     let named = viewer.map_or(Ok(None), |viewer| params.named(&machine, viewer))?;
-    let search = params.q.unwrap_or_default();
+    let (lists_purged, search) = (params.needs_ring(), params.q.unwrap_or_default());
     let wanted = named.unwrap_or(Wanted::Matching(&search));
     // A later entry could name a topic that this state lacks.
     let last_index = machine.applied().map(|(index, _)| index.0);
     let before = params.index.map(|index| index.saturating_add(1)).or(params.before).unwrap_or(u64::MAX);
     let before = before.min(last_index.map_or(0, |last| last + 1));
-    let (rows, older) = scan::rows(&modules.log, &machine, viewer, wanted, before)
+    let (rows, older) = scan::rows(&modules.log, &machine, viewer, wanted, before, lists_purged)
         .map_err(|error| refused(StatusCode::INTERNAL_SERVER_ERROR, &format!("the log cannot be read: {error}")))?;
     if rows.is_empty() && params.index.is_some() {
         return Err(refused(StatusCode::NOT_FOUND, "this node does not list that entry, or you may not see it"));

@@ -73,9 +73,11 @@ pub(super) fn rows(
     viewer: Option<&Viewer>,
     wanted: Wanted<'_>,
     before: u64,
+    lists_purged: bool,
 ) -> io::Result<(Vec<Summary>, Option<u64>)> {
     let rights = viewer.and_then(|viewer| Rights::of(viewer, machine));
-    let mut scan = Scan { machine, rights, wanted, rows: Vec::new(), found: 0, ranges: 0, waiting: BTreeMap::new() };
+    let mut scan =
+        Scan { machine, rights, wanted, lists_purged, rows: Vec::new(), found: 0, ranges: 0, waiting: BTreeMap::new() };
     let mut older = scan.read(log, before, viewer.into_iter().flat_map(|_| log.commits().below(before)))?;
     let Scan { mut rows, mut rights, .. } = scan;
     rows.retain_mut(|row| {
@@ -94,6 +96,7 @@ struct Scan<'a> {
     machine: &'a Machine,
     rights: Option<Rights<'a>>,
     wanted: Wanted<'a>,
+    lists_purged: bool,
     /// The entries that are wanted, and the commits that may be once their steps are known.
     rows: Vec<Summary>,
     /// How many rows were wanted when they were added.
@@ -124,6 +127,9 @@ impl Scan<'_> {
             if is_complete || count >= ENTRIES_MAX || bytes >= BYTES_MAX || self.ranges >= RANGES_MAX {
                 return Ok(Some(entry.index.0));
             }
+        }
+        if !self.lists_purged {
+            return Ok(None);
         }
         for commit in commits {
             let index = commit.index.0;

@@ -112,6 +112,6 @@ const commit = async (params, visit) => {
 
 const entries = async (params, visit) => {
   if (params.index) return commit(params, visit);
-  const denial = requireAccess().catch(error => obstacle("a commit's records", error, visit));
-  return entryList(await get('entries', pick(params, 'q', 'before')), params, await denial);
+  const denial = await requireAccess().catch(error => obstacle("a commit's records", error, visit));
+  return entryList(await get('entries', { ...pick(params, 'q', 'before'), purged: `${!denial}` }), params, denial);
 };
