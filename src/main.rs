@@ -35,9 +35,29 @@ unsafe impl GlobalAlloc for Allocator {
 
     #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        if layout.size() >= HUGE_BYTES {
+            // SAFETY: the caller gives the block up.
+            unsafe { release_pages(block, layout.size()) };
+        }
         // SAFETY: the caller keeps the contract of `dealloc`.
         unsafe { MiMalloc.dealloc(block, layout) }
     }
+}
+
+/// mimalloc keeps freed pages for a while, in which a few blocks of this size can exceed a small container's limit.
+const HUGE_BYTES: usize = 24 << 20;
+
+/// Returns the pages inside a block to the system at once.
+///
+/// # Safety
+/// The caller owns the block, which has at least [`HUGE_BYTES`], and no longer needs its contents.
+#[cold]
+unsafe fn release_pages(block: *mut u8, size: usize) {
+    /// A multiple of every system's page size.
+    const STEP: usize = 64 << 10;
+    let skipped = block.addr().wrapping_neg() % STEP;
+    // SAFETY: the range lies inside the block. After a failure, mimalloc releases the pages later.
+    unsafe { libc::madvise(block.add(skipped).cast(), (size - skipped) / STEP * STEP, libc::MADV_DONTNEED) };
 }
 
 #[cfg(not(feature = "simulation"))]

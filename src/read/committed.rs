@@ -4,10 +4,16 @@
 
 use std::ops::Range;
 
+use parking_lot::{Mutex, MutexGuard};
+
 use super::{Reader, SegmentError, Span, Stable};
 use crate::types::records::aborted::AbortedFilter;
 use crate::types::records::reader::take_stored;
 use crate::types::{Offset, RecordBatch, TopicPartition};
+
+/// A batch may have 100 MiB, so reads above this size take turns.
+const LARGE_BYTES: usize = 8 << 20;
+static LARGE_READ: Mutex<()> = Mutex::new(());
 
 /// The offsets of a partition on this node, in ascending order.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,6 +25,7 @@ pub(crate) struct Extent {
     pub high_watermark: i64,
 }
 
+/// The result of one read. Drop it before the next.
 #[derive(Debug)]
 pub(crate) struct Committed {
     /// Without markers and aborted batches. The first and the last may reach beyond the range.
@@ -27,6 +34,7 @@ pub(crate) struct Committed {
     pub next: i64,
     /// All bytes that were read.
     pub bytes: usize,
+    _turn: Option<MutexGuard<'static, ()>>,
 }
 
 impl Reader {
@@ -63,6 +71,7 @@ impl Reader {
             None if may_download => self.segments.read_span(of, visible, span)?,
             None => return Ok(None),
         };
+        let turn = (read.bytes > LARGE_BYTES).then(|| LARGE_READ.lock());
         let loaded = match &read.pieces[..] {
             [only] => only.load(),
             _ => read.concat(),
@@ -73,7 +82,7 @@ impl Reader {
         let batches = std::iter::from_fn(|| take_stored(&mut bytes))
             .take_while(|batch| batch.base_offset() < until.min(next))
             .filter(|batch| !filter.hides(batch) && batch.record_count() > 0);
-        Ok(Some(Committed { batches: batches.collect(), next, bytes: read.bytes }))
+        Ok(Some(Committed { batches: batches.collect(), next, bytes: read.bytes, _turn: turn }))
     }
 
     /// Returns a time that the record at an offset does not exceed. It reads no file.

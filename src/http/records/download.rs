@@ -85,13 +85,13 @@ impl Download {
         let topic = existing(&self.topic, topic.as_deref(), Some(self.partition))?.id;
         let (of, offsets) =
             (TopicPartition { topic, partition: self.partition }, self.offset..self.offset.saturating_add(1));
-        let batches = match browser.read(of, offsets.clone(), 0, self.reads_tiered) {
-            Ok(Some(read)) => read.batches,
+        let read = match browser.read(of, offsets.clone(), 0, self.reads_tiered) {
+            Ok(Some(read)) => Some(read),
             Ok(None) => return Err(Problem::not_found("this offset is only in the object store; add tiered=true")),
-            Err(SegmentError::OffsetOutOfRange | SegmentError::UnknownPartition) => Vec::new(),
+            Err(SegmentError::OffsetOutOfRange | SegmentError::UnknownPartition) => None,
             Err(error) => return Err(error.into()),
         };
-        let record = batches.first().and_then(|batch| OwnedRecords::new(batch, &offsets, DOWNLOAD_BYTES_MAX).next());
+        let record = read.and_then(|it| OwnedRecords::new(it.batches.first()?, &offsets, DOWNLOAD_BYTES_MAX).next());
         record.ok_or_else(|| Problem::not_found(format!("this node has no committed record at offset {}", self.offset)))
     }
 }

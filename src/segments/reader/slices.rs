@@ -48,8 +48,12 @@ impl FileRange {
     /// Reads the range into memory.
     fn load(&self) -> io::Result<Bytes> {
         let mut buf = BytesMut::zeroed(self.len);
-        crate::segments::format::offset_index::read_exact(&*self.file, &mut buf, self.position)?;
+        self.read_into(&mut buf)?;
         Ok(buf.freeze())
+    }
+
+    fn read_into(&self, buf: &mut [u8]) -> io::Result<()> {
+        crate::segments::format::offset_index::read_exact(&*self.file, buf, self.position)
     }
 
     /// Sends as much as a non-blocking socket accepts, removes it from the range, and returns its length.
@@ -162,7 +166,14 @@ impl ReadBatches {
     pub fn concat(&self) -> io::Result<Bytes> {
         let mut all = BytesMut::with_capacity(self.bytes);
         for piece in &self.pieces {
-            all.extend_from_slice(&piece.load()?);
+            match piece {
+                ReadPiece::Memory(bytes) => all.extend_from_slice(bytes),
+                ReadPiece::File(range) => {
+                    let start = all.len();
+                    all.resize(start + range.len, 0);
+                    range.read_into(&mut all[start..])?;
+                }
+            }
         }
         Ok(all.freeze())
     }
