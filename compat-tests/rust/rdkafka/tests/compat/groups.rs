@@ -97,7 +97,13 @@ async fn group_admin() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert_eq!(kit::committed(&one, &topic), Some(3));
-    assert_eq!(delete().await, Ok(group.clone()));
+    // `unsubscribe` does not wait until the member's removal is replicated, and this client does not retry.
+    let mut deleted = delete().await;
+    while deleted == Err((group.clone(), RDKafkaErrorCode::CoordinatorLoadInProgress)) && Instant::now() < end {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        deleted = delete().await;
+    }
+    assert_eq!(deleted, Ok(group.clone()));
     assert_eq!(listed(&group), None);
     assert_eq!(delete().await, Err((group.clone(), RDKafkaErrorCode::GroupIdNotFound)));
 }
