@@ -42,7 +42,7 @@ fn needs_at_most_a_password(listener: &ListenerSettings) -> bool {
         && listener.sasl.as_ref().is_none_or(|sasl| sasl.mechanisms.iter().any(|it| *it != Mechanism::OAuthBearer))
 }
 
-/// Marks a new directory, and from now on keeps commits whenever somebody may see them.
+/// Marks a new directory, and from now on keeps commits while records are on.
 pub(super) fn start(exposure: Arc<Exposure>, config: &Config, security: &Opened, log: Log) {
     let mark = config.data_dir.join(DEVELOPMENT_FILE);
     if exposure.is_for_development
@@ -54,7 +54,7 @@ pub(super) fn start(exposure: Arc<Exposure>, config: &Config, security: &Opened,
     let (own, size) = (security.admin.own.clone(), bytes(config.settings.others.added.page_commits_bytes));
     let mut was_on = false;
     let mut follow = move || {
-        let is_on = log.read(|machine| exposure.audience(&own, machine.configs())) != Audience::Nobody;
+        let is_on = log.read(|machine| exposure.audience(&own, machine.configs())) != Audience::Off;
         if std::mem::replace(&mut was_on, is_on) != is_on {
             log.keep_commits(if is_on { size } else { 0 });
         }

@@ -24,7 +24,7 @@ const OFF: &str = "records are off on this node; the setting katomic.page.record
 const FOREIGN_HOST: &str = "open this page by an IP address or localhost, or add its host name to katomic.page.hosts";
 const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so records need a client certificate";
 
-/// What a node's own configuration says of records. The default shows them only after a login.
+/// What a node's own configuration says of records.
 #[derive(Debug, Default)]
 pub(crate) struct Exposure {
     /// `katomic.page.records`, unless it is `auto`.
@@ -43,9 +43,9 @@ pub(crate) struct Exposure {
 /// Who sees records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Audience {
-    Nobody,
+    Off,
     Users,
-    Everybody,
+    AnyClient,
 }
 
 impl Exposure {
@@ -53,13 +53,13 @@ impl Exposure {
     pub fn audience(&self, own: &Rules, cluster: &Configs) -> Audience {
         let settings = [self.setting, cluster.get(PAGE_RECORDS).and_then(|value| value.parse().ok())];
         if settings.contains(&Some(false)) {
-            Audience::Nobody
+            Audience::Off
         } else if self.is_secured || own.under(cluster).is_on() {
             Audience::Users
         } else if self.is_for_development || settings.contains(&Some(true)) {
-            Audience::Everybody
+            Audience::AnyClient
         } else {
-            Audience::Nobody
+            Audience::Off
         }
     }
 
@@ -78,15 +78,15 @@ impl Exposure {
         let log = visitor.log.as_ref().ok_or(outdated)?;
         let is_current = log.is_current();
         let principal = match log.read(|machine| self.audience(&visitor.settings.own, machine.configs())) {
-            Audience::Nobody => return forbidden(OFF),
+            Audience::Off => return forbidden(OFF),
             // This node may have missed a new rule, or the loss of a right.
             _ if !is_current => return Err(outdated),
             // A browser adds its login, and the time that a search takes would tell the other site its result.
             _ if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") => {
                 return forbidden("another web site may not request records");
             }
-            Audience::Everybody if headers.get(header::HOST).is_none_or(|it| self.is_own_host(it)) => ANONYMOUS.into(),
-            Audience::Everybody => return forbidden(FOREIGN_HOST),
+            Audience::AnyClient if headers.get(header::HOST).is_none_or(|it| self.is_own_host(it)) => ANONYMOUS.into(),
+            Audience::AnyClient => return forbidden(FOREIGN_HOST),
             Audience::Users if self.takes_passwords && visitor.has_password() => {
                 visitor.user().await.ok_or(Denied(StatusCode::UNAUTHORIZED, WRONG_PASSWORD))?
             }

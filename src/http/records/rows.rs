@@ -155,7 +155,7 @@ impl<'a> Rows<'a> {
 
     fn judge(&mut self, lane: &Lane, content: &Content<'_>) -> Verdict {
         if let Some(wanted) = self.query.key.as_deref().filter(|it| content.key != Some(it.as_bytes())) {
-            // A string under a schema decodes with quotes, which nobody types.
+            // A string under a schema decodes with quotes, which a search may leave out.
             let is_quoted = |text: &str| serde_json::from_str::<String>(text).is_ok_and(|it| it == wanted);
             let key = self.searched(lane, content, Part::Key, SHOWN_BYTES_MAX);
             if !key.is_some_and(|it| it.text == wanted || it.text.starts_with('"') && is_quoted(&it.text)) {
