@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Lints what scripts/check.sh does not: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go, and
-# rustfmt and clippy for the crate in scripts/bench/floor. Never writes to the tree.
-# usage: scripts/lint.sh [--floor | --no-floor]    only, or without, the floor's Clippy run, which needs its own build
+# Lints what scripts/check.sh does not: ruff and mypy for Python, shellcheck for shell scripts, go vet for Go,
+# rustfmt and clippy for the crates in scripts/bench/floor and docs/examples/rust, and javac for the Java example. Never
+# writes to the tree.
+# usage: scripts/lint.sh [--floor | --no-floor]    only, or without, Clippy and javac, which need builds of their own
 #
 # It checks every file that git does not ignore, except those in scripts/lint/exempt.txt. mypy leaves out tests
 # (test_*.py, conftest.py, and the access suite). The last line is `lint: PASS ...` or `lint: FAIL ...`.
@@ -14,9 +15,18 @@ CONFIG=$ROOT/scripts/lint
 need cargo "your Rust toolchain (rustup), 1.95 or later"
 floor=scripts/bench/floor/Cargo.toml
 lint_floor() { cargo clippy --quiet --locked --manifest-path "$floor" --target-dir "$COMPAT_CACHE/lint-floor" -- -D warnings; }
+example=docs/examples/rust/Cargo.toml
+lint_examples() {
+  need_java
+  # The stages build their Rust clients in this folder.
+  cargo clippy --quiet --locked --release --manifest-path "$example" --target-dir "$COMPAT_CACHE/rust-outbox" -- -D warnings &&
+    jars=$(python3 -B -c 'from harness import ROOT, tools; print(tools.class_path(ROOT / "docs/examples/java"))' | tail -n 1) &&
+    javac -Xlint:all -Werror -cp "$jars" -d "$COMPAT_CACHE/lint-java" docs/examples/java/src/main/java/*.java
+}
 if [ "$*" = --floor ]; then
   lint_floor || { echo "lint: FAIL [clippy of the floor]"; exit 1; }
-  echo "lint: PASS the floor"
+  lint_examples || { echo "lint: FAIL [clippy or javac of the examples]"; exit 1; }
+  echo "lint: PASS the floor and the examples"
   exit
 fi
 need git "apt-get install git"
@@ -64,6 +74,9 @@ done
 wait "$vetting" || failed+=("go vet")
 cargo fmt --check --manifest-path "$floor" || failed+=("rustfmt of the floor")
 [ "$*" = --no-floor ] || lint_floor || failed+=("clippy of the floor")
+cargo fmt --check --manifest-path "$example" || failed+=("rustfmt of the example")
+[ -z "$(gofmt -l docs/examples/go)" ] || failed+=("gofmt of the example")
+[ "$*" = --no-floor ] || lint_examples || failed+=("clippy or javac of the examples")
 
 if [ ${#failed[@]} -gt 0 ]; then
   echo "lint: FAIL$(printf ' [%s]' "${failed[@]}")"

@@ -1,5 +1,6 @@
-"""Runs the commands and the worker of docs/queues.md as they stand there."""
+"""Runs the commands of docs/queues.md, and the example worker that it shows."""
 
+import os
 import re
 import shlex
 import sys
@@ -17,9 +18,9 @@ def test_two_workers_store_each_output_once_through_a_crash_and_a_new_epoch(case
     cluster = Cluster(case, 3, [HTTP]).start()
     for command in re.findall(r"^    katomic ((?:topic create|group config) .*)$", PAGE, re.MULTILINE):
         cluster.cli(*shlex.split(command))
-    leader, (source,) = cluster.leader(), re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
-    source = source.replace("127.0.0.1:9092", cluster.bootstrap).replace("127.0.0.1:8082", cluster.follower().http)
-    case.checks += [case.spawn("worker", [sys.executable, "-c", source]).check_running for _ in range(2)]
+    leader, worker = cluster.leader(), [sys.executable, ROOT / "docs/examples/python/queue_worker.py"]
+    variables = os.environ | {"KATOMIC_BOOTSTRAP": cluster.bootstrap, "WORKER_HTTP": cluster.follower().http}
+    case.checks += [case.spawn("worker", worker, env=variables).check_running for _ in range(2)]
 
     def produce(numbers):
         cluster.cli("topic", "produce", "jobs", stdin="".join(f"{number}\n" for number in numbers))

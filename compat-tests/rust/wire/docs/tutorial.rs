@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::store::await_backup;
-use super::{Line, Terminal, all_commands, ports_with_a_digit_behind, retry};
+use super::{Line, Terminal, all_commands, end, ports_with_a_digit_behind, retry};
 use crate::harness::http::{has_status, json_page};
 use crate::harness::{found, is_foreign, port, until};
 
@@ -33,6 +33,16 @@ fn save_program(terminal: &Terminal, page: &Path, name: &str) {
         .expect("the directory is writable");
 }
 
+/// Runs the example worker until it has shipped the last order.
+fn run_worker(terminal: &mut Terminal, python: &Path, page: &Path) {
+    let worker = page.with_file_name("examples/python/worker.py");
+    terminal.running.push(terminal.start(&format!("exec '{}' '{}'", python.display(), worker.display())));
+    until("the worker has shipped both orders", || {
+        terminal.works("katomic topic consume shipments") && terminal.said().contains("parcel for order 3")
+    });
+    end(terminal.running.pop().expect("the worker was started"));
+}
+
 /// Returns the lines that `topic consume` prints in a section, sorted.
 fn expected_records(section: &str) -> &'static [&'static str] {
     match section {
@@ -53,11 +63,12 @@ fn follow_the_order(admin: &str) {
     let commits = get("entries?topic=orders&partition=0&offset=1");
     let (shipped, paid) = (&commits["rows"][0], &commits["rows"][1]);
     assert!(paid["transactional_id"] == "pay" && paid["wrote"] == true, "{commits}");
-    assert!(shipped["transactional_id"] == "ship" && shipped["consumed"] == true, "{commits}");
+    assert!(shipped["transactional_id"] == "shipping-1" && shipped["consumed"] == true, "{commits}");
     let has_value = |topic: &str, offset: &serde_json::Value, value: &str| {
         get(&format!("records?topic={topic}&from={offset}"))["records"][0]["value"]["text"] == value
     };
-    let parcel = &shipped["outputs"]["rows"][0]["first_offset"];
+    let outputs = shipped["outputs"]["rows"].as_array().expect("the commit has outputs");
+    let parcel = &outputs.iter().find(|row| row["topic"] == "shipments").expect("it wrote shipments")["last_offset"];
     until("the commit wrote the parcel", || has_value("shipments", parcel, "parcel for order 3"));
     until("the new order is next", || has_value("orders", &get("lag?name=shipping")["next"][0]["offset"], "order 4"));
 }
@@ -77,6 +88,8 @@ fn the_tutorial_keeps_its_records_through_a_leader_kill_and_a_restore() {
             text.replace("127.0.0.1:909", &kafka).replace("127.0.0.1:964", &admin).replace("127.0.0.1:3314", &rpc);
         if ["Commit a transaction", "Follow an order"].contains(&section.as_str()) && python.is_none() {
             eprintln!("skipped without confluent-kafka: {command}");
+        } else if let Some(python) = python.as_ref().filter(|_| command == "python3 worker.py") {
+            run_worker(&mut terminal, python, &page);
         } else if let Some((python, program)) = python.as_ref().zip(command.strip_prefix("python3 ")) {
             save_program(&terminal, &page, program);
             terminal.must_work(&format!("timeout 120 '{}' {program}", python.display()), &page);

@@ -1,0 +1,136 @@
+"""Runs the fan-out workers of docs/examples unchanged, through crashes and refusals."""
+
+import re
+import signal
+
+from example_shop import ACLS, Shop, deny
+from harness import Cluster, Node
+from harness.kafka import Kafka
+from pytest import mark, param
+
+GATE = [mark.stage("examples"), mark.gate, mark.profile("debug"), mark.budget(60)]
+MORE = [mark.stage("examples-all"), mark.extended, mark.needs("java", "go", "make")]
+TRANSACTIONAL = "python", "java", "go", "rust"
+WORKERS = *TRANSACTIONAL, "plain"
+# By name: the commands that cause it, and how the clients word it.
+REFUSALS = {
+    "compacted": (["topic create shipments -c cleanup.policy=compact"], "invalid.?record"),
+    "large": (["topic create shipments -c max.message.bytes=70"], "too.?large"),
+    "write": (deny("write", "--topic shipments"), "topic.?authorization"),
+    "read": (deny("read", "--topic orders"), "topic.?authorization"),
+    "group": (deny("read", "--group shipping"), "group.?authorization"),
+    "id": (deny("write", "--transactional-id shipping-1"), "transactional.?id.?authorization"),
+}
+
+
+def extended(*values):
+    return [param(value, marks=MORE) for value in values]
+
+
+def disturb(shop, crash, crashes):
+    first = shop.start()
+    with shop.feeding():
+        shop.await_progress(first)
+        second = shop.start("shipping-2")
+        shop.await_progress(second)
+        for _ in range(crashes):
+            crash()
+            shop.await_progress(first)
+            shop.kill(first)
+            shop.await_progress(first := shop.start())
+            shop.await_progress(second)
+
+
+@mark.parametrize(
+    "mode", [param("python", marks=GATE), *extended("java", "go", "rust", "ordered", "deduplicated", "fused")]
+)
+def test_two_instances_store_every_output_through_kills_of_the_leader_and_a_worker(case, mode):
+    fused = ["outbox.fused.enabled=true", "outbox.fused.flush.ms=30000"] if mode == "fused" else []
+    cluster = Cluster(case, 3, ["num.partitions=4", *fused])
+    shop = Shop(case, mode if mode in TRANSACTIONAL else "plain", cluster.bootstrap)
+    cluster.start()
+    if mode == "deduplicated":
+        cluster.cli("topic", "create", "invoices", "shipments", "-c", "katomic.dedupe.header=id")
+
+    def crash():
+        cluster.leader().kill()
+        cluster.start()
+
+    disturb(shop, crash, 2)
+    shop.check_outputs(once=mode not in ("ordered", "fused"))
+    assert any(node.metric("katomic_outbox_fused_commits_total") for node in cluster.nodes) == bool(fused)
+
+
+@mark.parametrize("worker", extended(*WORKERS))
+def test_the_same_holds_on_kafka(case, worker):
+    kafka = Kafka(case, 1, ["num.partitions=4", "auto.create.topics.enable=true"])
+    shop = Shop(case, worker, kafka.bootstrap)
+    kafka.start()
+
+    def crash():
+        kafka.script("kill")
+        kafka.start()
+
+    disturb(shop, crash, 1)
+    shop.check_outputs(once=worker != "plain")
+
+
+@mark.parametrize(
+    ("worker", "refusal"),
+    [
+        param(worker, refusal, marks=GATE if worker in ("python", "plain") and refusal == "compacted" else MORE)
+        for worker in WORKERS
+        for refusal in REFUSALS
+        if (worker, refusal) != ("plain", "id")
+    ],
+)
+def test_a_refused_worker_commits_nothing_and_says_why(case, worker, refusal):
+    node, (commands, reason) = Node(case, ACLS).start(), REFUSALS[refusal]
+    shop = Shop(case, worker, node.kafka)
+    for command in commands:
+        node.cli(*command.split())
+    shop.feed()
+    assert re.search(reason, shop.last_words(shop.start()), re.IGNORECASE)
+    assert shop.committed() == 0
+    assert worker == "plain" or not shop.read("invoices")
+    if refusal == "compacted":
+        node.cli("topic", "alter-config", "shipments", "--set", "cleanup.policy=delete")
+        shop.start()
+        shop.check_outputs(once=worker != "plain")
+
+
+@mark.parametrize("missing", extended("orders", "shipments"))
+def test_a_topic_that_nobody_creates_is_named(case, missing):
+    """The workers run side by side, because librdkafka waits 30 s for a topic."""
+    nodes = {worker: Node(case, ["auto.create.topics.enable=false"], name=f"node-{worker}") for worker in WORKERS}
+    started = {}
+    for worker, node in nodes.items():
+        node.start().cli("topic", "create", *{"orders", "invoices", "shipments"} - {missing})
+        shop = Shop(case, worker, node.kafka)
+        if missing != "orders":
+            shop.feed()
+        started[shop] = shop.start()
+        case.checks.remove(started[shop].check_running)
+    reason = re.compile(f"(?=.*{missing}).*unknown.?topic", re.IGNORECASE)
+    for shop, process in started.items():
+        case.wait(f"{shop.worker} to name the topic", lambda it=process: any(map(reason.match, it.lines(missing))))
+        if missing == "orders":
+            nodes[shop.worker].cli("topic", "create", "orders")
+            shop.feed()
+            shop.check_outputs()
+        else:
+            assert shop.committed() == 0
+        process.kill()
+
+
+@mark.parametrize("worker", extended(*WORKERS))
+def test_a_second_instance_with_the_same_name_stops_the_first(case, worker):
+    shop = Shop(case, worker, Node(case).start().kafka)
+    first = shop.start()
+    with shop.feeding():
+        shop.await_progress(first)
+        first.child.send_signal(signal.SIGSTOP)
+        shop.await_progress(shop.start())
+        first.child.send_signal(signal.SIGCONT)
+        assert re.search("fenced|epoch", shop.last_words(first), re.IGNORECASE)
+    shop.check_outputs(once=worker != "plain")

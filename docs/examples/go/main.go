@@ -1,0 +1,94 @@
+// Writes an invoice and a shipment for each order, exactly once: a transaction has the outputs and the offsets.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const attempts = 5
+
+func main() {
+	log.SetFlags(0)
+	ctx := context.Background()
+	name := cmp.Or(os.Getenv("WORKER_NAME"), "shipping-1") // Unique to each instance, and the same after its restart.
+	session, err := kgo.NewGroupTransactSession(
+		kgo.SeedBrokers(strings.Split(cmp.Or(os.Getenv("KATOMIC_BOOTSTRAP"), "127.0.0.1:9092"), ",")...),
+		kgo.TransactionalID(name),
+		kgo.InstanceID(name),
+		kgo.ConsumerGroup("shipping"),
+		kgo.Balancers(kgo.RangeBalancer()), // As in the other clients, so that they can share the group.
+		kgo.ConsumeTopics("orders"),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.AllowAutoTopicCreation(),
+		kgo.KeepRetryableFetchErrors(), // Otherwise nothing reports a missing topic.
+		kgo.RequestRetries(1000),       // The client repeats a call after a retriable error.
+		kgo.RetryTimeout(5*time.Minute),
+		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
+	)
+	exitOn(err)
+	// Fences an earlier instance of this name, and ends its transaction.
+	_, _, err = session.Client().ProducerID(ctx)
+	exitOn(err)
+
+	for failures := 0; failures < attempts; {
+		batch := session.PollRecords(ctx, 100)
+		batch.EachError(checkRead)
+		if batch.NumRecords() == 0 {
+			continue
+		}
+		exitOn(session.Begin())
+		var outputs []*kgo.Record
+		for _, order := range batch.Records() {
+			outputs = append(outputs,
+				&kgo.Record{Topic: "invoices", Key: order.Key, Value: append([]byte("invoice for "), order.Value...)},
+				&kgo.Record{Topic: "shipments", Key: order.Key, Value: append([]byte("parcel for "), order.Value...)})
+		}
+		// Check every result, so that no offset is committed without its outputs.
+		var refused error
+		for _, result := range session.ProduceSync(ctx, outputs...) {
+			if refused = result.Err; refused != nil {
+				log.Printf("aborting: %s: %v", result.Record.Topic, refused)
+				break
+			}
+		}
+		// End also aborts after a rebalance or an abortable error, and rewinds after any abort. Its errors are fatal.
+		committed, err := session.End(ctx, kgo.TransactionEndTry(refused == nil))
+		exitOn(err)
+		if committed {
+			log.Printf("committed %d orders", batch.NumRecords())
+			failures = 0
+			continue
+		}
+		if refused == nil {
+			log.Print("aborting: the group has rebalanced, or the broker has aborted the transaction")
+		}
+		failures++
+		time.Sleep(time.Duration(failures) * 200 * time.Millisecond)
+	}
+	log.Fatalf("stopped: %d transactions in a row were aborted", attempts)
+}
+
+// checkRead exits unless the client can recover from the error.
+func checkRead(topic string, _ int32, err error) {
+	for _, fatal := range []error{kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.FencedInstanceID} {
+		if errors.Is(err, fatal) {
+			exitOn(err)
+		}
+	}
+	log.Printf("cannot read %s: %v", topic, err)
+}
+
+func exitOn(err error) {
+	if err != nil {
+		log.Fatalf("stopped: %v", err)
+	}
+}
