@@ -36,6 +36,6 @@ def test_scenario(case, scenario):
 
 
 @mark.long
-@mark.parametrize("old", [OLD[-1]], indirect=True)
+@mark.parametrize("old", [RELEASE if RELEASE in OLD else OLD[-1]], indirect=True)
 def test_a_cluster_of_the_released_manifest_survives(case, old):
     play(case, "released", RELEASE, old)

@@ -200,9 +200,11 @@ def test_every_release_name_gives_valid_names_of_its_own(api):
 
 
 OWN, ALL = [{"podSelector": {"matchLabels": {"app.kubernetes.io/name": "katomic"}}}], [{"namespaceSelector": {}}]
+OFFICE, RANGES = [{"ipBlock": {"cidr": "192.0.2.0/24"}}], "external.loadBalancerSourceRanges={192.0.2.0/24}"
 POLICIES = [
     ({}, "", [([{"podSelector": {}}], [8081, 8082, 9092])]),
-    ({"clients": []}, f"{EXTERNAL},external.domain=a", [(None, [9094])]),
+    ({"clients": []}, f"{TLS},{AUTH},external.enabled=true,external.domain=a", [(None, [9094])]),
+    ({"clients": [], "external": OFFICE}, f"{EXTERNAL},external.domain=a,{RANGES}", [(OFFICE, [9094])]),
     ({"clients": ALL, "admin": ALL}, "httpProxy.enabled=false", [(ALL, [8081, 9092]), (ALL, [9644])]),
 ]
 
@@ -213,6 +215,20 @@ def test_the_network_policy_opens_only_what_is_named(api, policy, values, rules)
     own, *others = objects["NetworkPolicy"]["spec"]["ingress"]
     assert own == {"from": OWN}
     assert [(it.get("from"), sorted(port["port"] for port in it["ports"])) for it in others] == rules
+
+
+def test_the_external_services_keep_the_addresses_that_the_policy_names():
+    policy = json.dumps({"networkPolicy": {"enabled": True, "external": OFFICE}})
+    done = template(f"{EXTERNAL},external.domain=a", policy)
+    assert done.stdout.count("externalTrafficPolicy: Local") == 3, done.stderr
+
+
+def test_the_restored_claim_is_marked_to_stay_for_helm_and_argo_cd(api):
+    claim = admitted(api, template(f"{BUCKET},restore.enabled=true"))["PersistentVolumeClaim"]
+    assert claim["metadata"]["annotations"] == {
+        "helm.sh/resource-policy": "keep",
+        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+    }
 
 
 # As for --set, or as in a file.
@@ -237,6 +253,11 @@ REFUSED = {
     f"{EXTERNAL},external.addresses={{a}}": "each of the 3 pods",
     f"{EXTERNAL},external.addresses={{a,b,a}}": "another host",
     f"{EXTERNAL},external.type=NodePort,external.loadBalancerSourceRanges={{192.0.2.0/24}}": "does not protect",
+    f"{EXTERNAL},external.domain=a,networkPolicy.enabled=true,{RANGES}": "networkPolicy.external",
+    f"{EXTERNAL},external.domain=a,networkPolicy.enabled=true,external.type=NodePort": "networkPolicy.external",
+    f"{MUTUAL},external.enabled=true,external.domain=a,networkPolicy.enabled=true,{RANGES}": "networkPolicy.external",
+    "networkPolicy: {enabled: true, external: [{podSelector: {}}]}": "without external.enabled",
+    "networkPolicy: {external: [{podSelector: {}}]}": "without networkPolicy.enabled",
     "httpProxy.port=9644": "must differ",
     "networkPolicy.enabled=true,monitoring.podMonitor=true": "networkPolicy.admin",
     "backup.enabled=true": "needs store.url or",

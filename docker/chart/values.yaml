@@ -111,6 +111,9 @@ networkPolicy:
     - podSelector: {}
   # Who reaches the admin port, which has the metrics.
   admin: []
+  # Who reaches the port of `external`, such as [{ipBlock: {cidr: 192.0.2.0/24}}]. Unlike above, an empty list admits
+  # everyone, so that needs logins or client certificates, and no external.loadBalancerSourceRanges.
+  external: []
 
 resources:
   requests: {cpu: "1", memory: 1Gi}

@@ -13,7 +13,7 @@
     "auth" (list "existingSecret" "superusers")
     "external" (list "domain" "addresses" "port")
     "racks" (list "podLabel")
-    "networkPolicy" (list "admin")
+    "networkPolicy" (list "admin" "external")
   }}
     {{- range $keys }}
       {{- if and (index $.Values $section .) (not (index $.Values $section "enabled")) }}
@@ -64,6 +64,13 @@
       {{- if and $isNodePort .external.loadBalancerSourceRanges }}
         external.loadBalancerSourceRanges does not protect a NodePort
       {{- end }}
+      {{- $isAnonymous := not (or .auth.enabled .tls.requireClientCertificate) }}
+      {{- if and .networkPolicy.enabled (not .networkPolicy.external) (or $isAnonymous .external.loadBalancerSourceRanges) }}
+        every pod could reach the external port, past networkPolicy.clients and external.loadBalancerSourceRanges.
+        {{- " " }}Name its sources in networkPolicy.external, such as [{ipBlock: {cidr: 192.0.2.0/24}}]
+      {{- end }}
+    {{- else if .networkPolicy.external }}
+      networkPolicy.external has no effect without external.enabled=true
     {{- end }}
     {{- if and .networkPolicy.enabled .monitoring.podMonitor (not .networkPolicy.admin) }}
       monitoring.podMonitor needs Prometheus in networkPolicy.admin

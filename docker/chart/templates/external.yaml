@@ -25,6 +25,10 @@ metadata:
   annotations: {{- include "katomic.texts" ($external.annotations | default dict | mergeOverwrite $annotations) | nindent 4 }}
 spec:
   type: {{ $external.type }}
+  {{- if and $.Values.networkPolicy.external (eq $external.type "LoadBalancer") }}
+  # Otherwise the NetworkPolicy sees a machine's address in place of the client's.
+  externalTrafficPolicy: Local
+  {{- end }}
   # A node can lead before its next probe.
   publishNotReadyAddresses: true
   selector: {statefulset.kubernetes.io/pod-name: {{ .pod }}}

@@ -28,5 +28,8 @@ spec:
     {{- if .Values.external.enabled }}
     - ports:
         - port: 9094
+      {{- with .Values.networkPolicy.external }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
     {{- end }}
 {{- end }}

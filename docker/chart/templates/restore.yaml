@@ -9,6 +9,7 @@ metadata:
   labels: { {{- $selector -}} }
   annotations:
     helm.sh/resource-policy: keep
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec: {{- include "katomic.claim" . | nindent 2 }}
 ---
 apiVersion: batch/v1
