@@ -14,10 +14,11 @@ use super::listener::Peer;
 use crate::config::security::Mechanism;
 use crate::log::Log;
 use crate::sasl::basic::{self, Password, Passwords};
+use crate::sasl::counted::{Circumstances, Counted, PasswordPolicy, Purpose};
 use crate::sasl::{self, scram};
 use crate::state::security::rules::Rules;
 use crate::tls::Tls;
-use crate::types::acl::{SECOND_NAME, USER_PREFIX};
+use crate::types::acl::{ANONYMOUS, SECOND_NAME, USER_PREFIX};
 
 /// The paths that probes and Prometheus use without a login.
 const ALWAYS_OPEN: [&str; 4] = ["/metrics", "/public_metrics", "/v1/status/ready", "/v1/status/live"];
@@ -39,6 +40,7 @@ pub(crate) struct AdminSecurity {
     pub mechanisms: Vec<Mechanism>,
     /// Whether its settings name any of those.
     pub are_mechanisms_fixed: bool,
+    pub password_policy: PasswordPolicy,
     pub passwords: Arc<Passwords>,
     /// Every Kafka client has a certificate that this port takes.
     pub takes_clients: bool,
@@ -87,10 +89,23 @@ impl Visitor {
         self.is_current(needs_users)
     }
 
+    /// Returns the principal that the connection's certificate proves.
+    pub fn certified(&self) -> Option<String> {
+        self.peer.principal.clone().filter(|principal| principal != ANONYMOUS)
+    }
+
+    /// Returns the passwords that count for this client.
+    pub fn counted(&self, purpose: Purpose<'static>, rules: &Rules) -> Counted<'_> {
+        let (enforces_acls, has_certificate) = (rules.enforces_acls(), self.certified().is_some());
+        let now = Circumstances { are_logins_on: rules.needs_login, enforces_acls, has_certificate };
+        self.settings.password_policy.counted(purpose, now)
+    }
+
     /// Returns whether a superuser of these rules has a password.
     pub fn has_superuser_password(&self, rules: &Rules) -> bool {
+        let counted = self.counted(Purpose::Administration, rules);
         rules.super_users.iter().filter_map(|principal| principal.strip_prefix(USER_PREFIX)).any(|name| {
-            self.settings.passwords.is_listed(name)
+            !counted.listed(name).is_empty()
                 || self.log.iter().any(|log| log.read(|machine| machine.security().users.contains_key(name)))
         })
     }
@@ -103,9 +118,9 @@ impl Visitor {
         self.password.is_some()
     }
 
-    async fn is_password(&self, user: &str, password: Password) -> bool {
+    async fn is_password(&self, counted: &Counted<'_>, user: &str, password: Password) -> bool {
         let stored = |log: &Log| log.read(|machine| Some(machine.security().users.get(user)?.credentials.clone()));
-        self.settings.passwords.accepts(user, password, self.log.as_ref().and_then(stored)).await
+        self.settings.passwords.accepts(counted, user, password, self.log.as_ref().and_then(stored)).await
     }
 
     async fn fail_login(&self, user: &str) {
@@ -114,9 +129,9 @@ impl Visitor {
     }
 
     /// Returns the principal that the request's password proves.
-    pub async fn user(&self) -> Option<String> {
+    pub async fn user(&self, counted: &Counted<'_>) -> Option<String> {
         let (user, password) = self.password.clone()?;
-        if self.is_password(&user, password).await && !user.contains(SECOND_NAME) {
+        if self.is_password(counted, &user, password).await && !user.contains(SECOND_NAME) {
             return Some(format!("{USER_PREFIX}{user}"));
         }
         self.fail_login(&user).await;
@@ -135,7 +150,8 @@ impl Visitor {
             }
             None => return Some(unauthorized("this needs the name and the password of a superuser")),
         };
-        match self.is_password(&user, password).await {
+        let counted = self.counted(Purpose::Administration, &rules);
+        match self.is_password(&counted, &user, password).await {
             true if rules.super_users.contains(&format!("{USER_PREFIX}{user}")) => None,
             _ if !is_current => Some(outdated()),
             true => forbidden("the user is not in super.users"),

@@ -7,31 +7,50 @@ use hyper::{HeaderMap, StatusCode};
 
 use super::reply::Failure;
 use crate::api::Api;
-use crate::config::security::ListenerSettings;
+use crate::config::security::SaslSettings;
+use crate::config::security::http::HttpListener;
 use crate::sasl::basic::{self, Passwords};
+use crate::sasl::counted::{Circumstances, Counted, PasswordPolicy, Purpose};
 use crate::sasl::oauth::{TokenError, Validator};
 use crate::sasl::{self, scram};
 use crate::types::acl::{ANONYMOUS, SECOND_NAME, USER_PREFIX};
+
+const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so this listener takes one only with \
+    katomic.admin.require.auth=true, or with katomic.http.login=true among its own settings";
 
 /// The logins of one listener.
 pub(crate) struct Logins {
     is_required: bool,
     /// It needs none when logins are turned on for the cluster at run time.
     is_exempt: bool,
+    is_implied: bool,
+    sasl: SaslSettings,
+    policy: PasswordPolicy,
     passwords: Passwords,
     tokens: Option<Arc<Validator>>,
 }
 
 impl Logins {
     /// Checks the files that the settings name.
-    pub fn new(settings: &ListenerSettings) -> Result<Self, String> {
+    pub fn new(listener: &HttpListener, policy: PasswordPolicy) -> Result<Self, String> {
+        let settings = &listener.security;
         let sasl = settings.sasl.clone().unwrap_or_default();
         Ok(Self {
             is_required: settings.sasl.is_some(),
             is_exempt: settings.is_exempt,
-            passwords: Passwords::new(sasl.plain_users.into_iter().collect()),
-            tokens: sasl.oauth.map(Validator::new).transpose()?.map(Arc::new),
+            is_implied: listener.is_login_implied,
+            passwords: Passwords::default(),
+            tokens: sasl.oauth.clone().map(Validator::new).transpose()?.map(Arc::new),
+            sasl,
+            policy,
         })
+    }
+
+    fn counted(&self, api: &Api, certificate: Option<&str>) -> Counted<'_> {
+        let (rules, has_certificate) = (api.rules(), certificate.is_some_and(|principal| principal != ANONYMOUS));
+        let now =
+            Circumstances { are_logins_on: rules.needs_login, enforces_acls: rules.enforces_acls(), has_certificate };
+        self.policy.counted(Purpose::Listener { own: &self.sasl, is_chosen: !self.is_implied }, now)
     }
 
     pub(super) fn are_needed(&self, api: &Api) -> bool {
@@ -60,8 +79,13 @@ impl Logins {
         let token = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let (mechanism, user, verdict) = match (basic::parse(header), token.zip(self.tokens.as_ref())) {
             (Some((user, password)), _) => {
+                let counted = self.counted(api, certificate);
+                if counted.is_empty() && self.tokens.is_none() {
+                    sasl::report_failure(basic::MECHANISM, &user, host, NO_PASSWORDS);
+                    return Err(self.unauthorized(NO_PASSWORDS));
+                }
                 let stored = api.log.read(|machine| Some(machine.security().users.get(&user)?.credentials.clone()));
-                let is_right = self.passwords.accepts(&user, password, stored).await;
+                let is_right = self.passwords.accepts(&counted, &user, password, stored).await;
                 (basic::MECHANISM, user, is_right.then_some(()).ok_or(scram::WRONG_PASSWORD))
             }
             (None, Some(((_, token), tokens))) => {

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
+use super::counted::Counted;
 use super::scram;
-use crate::config::security::Secret;
 use crate::types::acl::ScramHash;
 use crate::types::credential::Credential;
 
@@ -37,27 +37,25 @@ pub(crate) fn parse(header: &str) -> Option<(String, Password)> {
 
 /// Checks the passwords of one port.
 pub(crate) struct Passwords {
-    /// The users of JAAS configurations.
-    listed: Vec<(String, Secret)>,
     /// By user: the keyed hash of a verified password, the credentials that it fitted, and when.
     verified: Mutex<BTreeMap<String, (blake3::Hash, Credentials, Instant)>>,
     hash_key: [u8; 32],
 }
 
 impl Passwords {
-    pub fn new(listed: Vec<(String, Secret)>) -> Self {
-        Self { listed, verified: Mutex::default(), hash_key: blake3::hash(scram::nonce().as_bytes()).into() }
-    }
-
-    pub fn is_listed(&self, name: &str) -> bool {
-        self.listed.iter().any(|(listed, _)| listed == name)
-    }
-
-    /// Returns whether the password is listed for the user, or fits the user's stored credentials.
-    pub async fn accepts(&self, name: &str, password: Password, stored: Option<Credentials>) -> bool {
-        if self.listed.iter().any(|(user, listed)| user == name && super::is_listed_password(listed, &password)) {
+    /// Returns whether the password is one that counts: listed for the user, or fitting a stored credential.
+    pub async fn accepts(
+        &self,
+        counted: &Counted<'_>,
+        name: &str,
+        password: Password,
+        mut stored: Option<Credentials>,
+    ) -> bool {
+        if counted.listed(name).into_iter().any(|listed| super::is_listed_password(listed, &password)) {
             return true;
         }
+        stored.iter_mut().for_each(|all| all.retain(|hash, _| counted.hashes.contains(hash)));
+        let stored = stored.filter(|all| !all.is_empty());
         let hash = blake3::keyed_hash(&self.hash_key, &password);
         let fits = |(known, credentials, at): &(blake3::Hash, Credentials, Instant)| {
             *known == hash && Some(credentials) == stored.as_ref() && at.elapsed() < REMEMBERED_FOR
@@ -78,7 +76,7 @@ impl Passwords {
 
 impl Default for Passwords {
     fn default() -> Self {
-        Self::new(Vec::new())
+        Self { verified: Mutex::default(), hash_key: blake3::hash(scram::nonce().as_bytes()).into() }
     }
 }
 

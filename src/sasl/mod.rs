@@ -4,6 +4,7 @@
 //! Errors are reasons for the server's log, and never contain a secret. Clients are all told the same.
 
 pub(crate) mod basic;
+pub(crate) mod counted;
 pub(crate) mod oauth;
 pub(crate) mod scram;
 #[cfg(test)]

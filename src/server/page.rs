@@ -7,7 +7,6 @@ use std::time::Duration;
 use super::security::Opened;
 use super::upkeep::save;
 use crate::admin::page::access::{Audience, Exposure};
-use crate::config::security::{ListenerSettings, Mechanism, TlsSettings};
 use crate::config::settings::bytes;
 use crate::config::{Config, Mode};
 use crate::log::Log;
@@ -32,14 +31,8 @@ pub(super) fn exposure(config: &Config, security: &Opened, data_dir: &Path) -> A
         setting: added.page_records,
         is_secured: security.is_on() || settings.protects(),
         is_for_development: config.mode != Mode::Production && (is_new || has(DEVELOPMENT_FILE)),
-        takes_passwords: settings.admin_requires_auth || settings.listeners.iter().any(needs_at_most_a_password),
         hosts: addresses.map(|address| address.host.clone()).chain(listed).collect(),
     })
-}
-
-fn needs_at_most_a_password(listener: &ListenerSettings) -> bool {
-    !listener.tls.as_ref().is_some_and(TlsSettings::needs_certificate)
-        && listener.sasl.as_ref().is_none_or(|sasl| sasl.mechanisms.iter().any(|it| *it != Mechanism::OAuthBearer))
 }
 
 /// Marks a new directory, and from now on keeps commits while records are on.

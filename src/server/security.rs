@@ -18,7 +18,7 @@ use crate::http;
 use crate::log::Log;
 use crate::log::cluster::join_proof::Prover;
 use crate::log::options::Transport;
-use crate::sasl::basic::Passwords;
+use crate::sasl::counted::PasswordPolicy;
 use crate::sasl::scram;
 use crate::state::security::rules::Rules;
 use crate::state::security::{NAME_BYTES_MAX, SecurityChange, UserChange};
@@ -105,7 +105,8 @@ impl Opened {
             own: own.clone(),
             mechanisms: with_sasl().flat_map(|sasl| sasl.mechanisms.clone()).collect(),
             are_mechanisms_fixed: with_sasl().any(|sasl| !sasl.has_default_mechanisms),
-            passwords: Arc::new(Passwords::new(with_sasl().flat_map(|sasl| sasl.plain_users.clone()).collect())),
+            password_policy: PasswordPolicy::of(&settings),
+            passwords: Arc::default(),
             takes_clients: settings.admin_takes_clients,
             are_users_open: settings.are_users_open,
             expects_first_user,
@@ -185,7 +186,7 @@ fn open_http(
     for listener in settings.http.iter().filter(|listener| !listener.is_closed) {
         let (name, mut own) = (listener.name.clone(), Vec::new());
         let tls = open(listener.security.tls.as_ref(), &mut own);
-        match noted(http::Logins::new(&listener.security), &mut own).filter(|_| own.is_empty()) {
+        match noted(http::Logins::new(listener, PasswordPolicy::of(settings)), &mut own).filter(|_| own.is_empty()) {
             Some(logins) => {
                 listeners.push((listener.address.clone(), Arc::new(http::Listener::new(listener, tls, logins))))
             }

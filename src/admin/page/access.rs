@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::admin::auth::{OUTDATED, Visitor, unauthorized};
 use crate::admin::cluster::refused;
 use crate::config::settings::added::PAGE_RECORDS;
+use crate::sasl::counted::Purpose;
 use crate::sasl::scram::WRONG_PASSWORD;
 use crate::state::configs::Configs;
 use crate::state::security::Viewer;
@@ -22,7 +23,8 @@ use crate::types::acl::{ANONYMOUS, names};
 
 const OFF: &str = "records are off on this node; the setting katomic.page.records turns them on";
 const FOREIGN_HOST: &str = "open this page by an IP address or localhost, or add its host name to katomic.page.hosts";
-const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so records need a client certificate";
+const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so records need a client certificate, or \
+    katomic.admin.require.auth=true";
 
 /// What a node's own configuration says of records.
 #[derive(Debug, Default)]
@@ -33,9 +35,6 @@ pub(crate) struct Exposure {
     pub is_secured: bool,
     /// The node runs in a development mode, in a directory that it has begun in one.
     pub is_for_development: bool,
-    /// A password may prove a principal. Elsewhere it would be worth more here than at the Kafka listeners, although
-    /// an open admin port lets a stranger create the first users.
-    pub takes_passwords: bool,
     /// The node's own host names.
     pub hosts: Vec<String>,
 }
@@ -77,6 +76,7 @@ impl Exposure {
         let outdated = Denied(StatusCode::SERVICE_UNAVAILABLE, OUTDATED);
         let log = visitor.log.as_ref().ok_or(outdated)?;
         let is_current = log.is_current();
+        let counted = visitor.counted(Purpose::Records, &visitor.rules());
         let principal = match log.read(|machine| self.audience(&visitor.settings.own, machine.configs())) {
             Audience::Off => return forbidden(OFF),
             // This node may have missed a new rule, or the loss of a right.
@@ -87,12 +87,12 @@ impl Exposure {
             }
             Audience::AnyClient if headers.get(header::HOST).is_none_or(|it| self.is_own_host(it)) => ANONYMOUS.into(),
             Audience::AnyClient => return forbidden(FOREIGN_HOST),
-            Audience::Users if self.takes_passwords && visitor.has_password() => {
-                visitor.user().await.ok_or(Denied(StatusCode::UNAUTHORIZED, WRONG_PASSWORD))?
+            Audience::Users if !counted.is_empty() && visitor.has_password() => {
+                visitor.user(&counted).await.ok_or(Denied(StatusCode::UNAUTHORIZED, WRONG_PASSWORD))?
             }
-            Audience::Users => match visitor.peer.principal.clone().filter(|principal| principal != ANONYMOUS) {
+            Audience::Users => match visitor.certified() {
                 Some(principal) => principal,
-                None if self.takes_passwords => return Err(Denied(StatusCode::UNAUTHORIZED, "records need a login")),
+                None if !counted.is_empty() => return Err(Denied(StatusCode::UNAUTHORIZED, "records need a login")),
                 None => return forbidden(NO_PASSWORDS),
             },
         };

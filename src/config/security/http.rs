@@ -52,6 +52,8 @@ pub(crate) struct HttpListener {
     /// Its entry of `--advertise-pandaproxy-addr`.
     pub advertised: Option<Address>,
     pub security: ListenerSettings,
+    /// It has a login only because of the settings of other ports.
+    pub is_login_implied: bool,
     /// It is not opened, because it would let strangers into a secured node.
     pub is_closed: bool,
 }
@@ -163,6 +165,7 @@ pub(super) fn read(from: Reader<'_>, (service, name, address): &Named, around: &
         address: address.clone(),
         advertised: None,
         security,
+        is_login_implied: has_login && said.is_none(),
         is_closed,
     }
 }

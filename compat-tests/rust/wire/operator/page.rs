@@ -36,7 +36,7 @@ impl Site {
         if self.has_acls() {
             for path in ["/v1/overview/entries?index=1", "/v1/overview/records?topic=in"] {
                 let ask = || page_of(&self.machines[self.leader()].admin, path).filter(|(status, _)| *status != 503);
-                assert_eq!(found("the page responds", ask).0, 401, "{path} needs a login");
+                assert_eq!(found("the page responds", ask).0, 403, "{path} needs a login, and no listener takes one");
             }
         } else {
             until("the page shows a new commit and its records", || {

@@ -7,6 +7,7 @@ mod atomic;
 mod http_proxy;
 mod link;
 mod logins;
+mod passwords;
 mod ports;
 mod queues;
 mod quotas;
