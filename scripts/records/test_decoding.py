@@ -24,6 +24,8 @@ pytestmark = [mark.stage("decoding", schemas=(60, 15), records=30, seed=1), mark
 
 # The years 1 to 9999.
 SECONDS = -62_135_596_800, 253_402_300_799
+# fastavro then returns a record with its name, if its union has several.
+NAMED = {"return_record_name": True, "return_record_name_override": True}
 
 
 def integer(rng, bits, is_signed=True):
@@ -45,6 +47,8 @@ def same(ours, theirs):
     match theirs:
         case dict():
             return ours.keys() == theirs.keys() and all(same(ours[key], theirs[key]) for key in theirs)
+        case tuple():
+            return same(ours, dict([theirs]))
         case list():
             return len(ours) == len(theirs) and all(map(same, ours, theirs))
         case float() if not math.isfinite(theirs):
@@ -149,6 +153,9 @@ class Avro:
             return rng.choice(self.defined or [self.primitive()])
         if kind == "union":
             branches = [*{one[0]: one for one in (self.primitive() for _ in range(3))}.values()]
+            # fastavro's reader names only records, so a union of several has no other branch but null.
+            if rng.random() < 0.5:
+                branches = [("null", "null", lambda: None), self.named("record", depth - 1)]
             branches.append(self.named("record", depth - 1))
             return kind, [one[1] for one in branches], lambda: ((one := rng.choice(branches))[0], one[2]())
         if kind not in ("array", "map"):
@@ -175,7 +182,7 @@ def test_avro_equals_fastavro(node, size):
             fastavro.schemaless_writer(buffer := io.BytesIO(), writer, make())
             payload = buffer.getvalue()
             value, headers = rng.choice([(prefix + payload, []), (payload, [("__value_schema_id", prefix)])])
-            records.append((value, headers, fastavro.schemaless_reader(io.BytesIO(payload), reader)))
+            records.append((value, headers, fastavro.schemaless_reader(io.BytesIO(payload), reader, **NAMED)))
     check(node, "avro", records)
 
 

@@ -123,17 +123,27 @@ impl<'a> Decider<'a> {
         Ok(all)
     }
 
-    /// Returns the version that has an id's schema, if the client may read one subject with that id.
-    pub(super) fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
+    /// Returns the version of the client's subject that has an id.
+    fn of_own_subject(&self, id: i32) -> Option<&'a Arc<Version>> {
         let (view, wanted) = (self.view, &self.options.subject);
-        // Deserializers send their subject. It decides between contexts, and between schemas that claim one id.
         let of_subject =
             |context: &Scope| view.with_id((context.clone(), id)).find(|it| split(&it.subject).1 == wanted.subject);
-        let own = match &wanted.context {
+        match &wanted.context {
             _ if wanted.subject.is_empty() => None,
             Some(context) => of_subject(context),
             None => view.contexts().find_map(of_subject),
-        };
+        }
+    }
+
+    /// Returns whether the client's subject has an id.
+    pub fn subject_has(&self, id: i32) -> bool {
+        self.of_own_subject(id).is_some()
+    }
+
+    /// Returns the version that has an id's schema, if the client may read one subject with that id.
+    pub(super) fn by_id(&self, id: i32) -> Result<&'a Arc<Version>, Error> {
+        // Deserializers send their subject. It decides between contexts, and between schemas that claim one id.
+        let (view, own) = (self.view, self.of_own_subject(id));
         let found = own.or_else(|| view.with_id((self.own_context().clone(), id)).next());
         let found = found.ok_or_else(|| Code::SchemaNotFound.with(format!("Schema {id} not found")))?;
         if !view.with_id(found.schema_id()).any(|it| self.sees(&it.subject) && it.content == found.content) {

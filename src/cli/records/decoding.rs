@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
-use super::registry::{Failure, Registry, context_name};
+use super::registry::{Failure, Registry, Subjects, context_name};
 use crate::cli::hosts::Hosts;
 use crate::cli::login;
 use crate::cli::output::warn;
 use crate::config::address::Address;
-use crate::schemas::decode::{Choice, Decoded, Part, SchemaKey, decode, schema_header};
+use crate::schemas::decode::{Choice, Decoded, Part, SchemaKey, decode, original_topic, schema_header};
 use crate::types::records::reader::Record;
 use crate::types::records::writer::Content;
 
@@ -117,7 +117,9 @@ impl Decoder {
             let Some((bytes, choice)) = bytes.zip(self.choices[at]) else { continue };
             let ((part, name), mut fatal) = (PARTS[at], None);
             let mut lookup = |key| {
-                self.registry.schema(format!("{}-{name}", record.topic), key).map_err(|failure| match failure {
+                let original = original_topic(record.content.headers()).map(|topic| format!("{topic}-{name}"));
+                let subjects = Subjects { own: format!("{}-{name}", record.topic), original };
+                self.registry.schema(subjects, key).map_err(|failure| match failure {
                     Failure::Registry(why) => fatal.insert(why).clone(),
                     Failure::Schema(why) => format!("schema {key} cannot be used: {why}"),
                 })

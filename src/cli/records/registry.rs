@@ -29,13 +29,22 @@ pub(super) enum Failure {
 
 type Found = Result<Option<Arc<Schema>>, Failure>;
 
+/// The subjects that may have a record's schema.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Subjects {
+    /// That of its topic.
+    pub own: String,
+    /// That of the topic which a dead letter was copied from.
+    pub original: Option<String>,
+}
+
 pub(super) struct Registry {
     hosts: Hosts,
     /// The context as the start of a subject, such as `:.eu:`, or nothing.
     qualifier: String,
     is_checked: bool,
     /// By subject too, because that decides between the contexts that have an id.
-    cache: LruCache<(String, SchemaKey), (Found, Instant)>,
+    cache: LruCache<(Subjects, SchemaKey), (Found, Instant)>,
     cache_bytes: usize,
 }
 
@@ -91,9 +100,9 @@ impl Registry {
         Ok(())
     }
 
-    /// Returns the schema that a record of this subject names, if it exists.
-    pub fn schema(&mut self, subject: String, key: SchemaKey) -> Found {
-        let place = (subject, key);
+    /// Returns the schema that a record of these subjects names, if it exists.
+    pub fn schema(&mut self, subjects: Subjects, key: SchemaKey) -> Found {
+        let place = (subjects, key);
         if let Some((found, since)) = self.cache.get(&place)
             && (matches!(found, Ok(Some(_))) || since.elapsed() < MISS_KEPT_FOR)
         {
@@ -110,7 +119,7 @@ impl Registry {
         found
     }
 
-    fn keep(&mut self, place: (String, SchemaKey), found: Found) {
+    fn keep(&mut self, place: (Subjects, SchemaKey), found: Found) {
         let weight = |found: &Found| match found {
             Ok(schema) => ENTRY_BYTES + schema.as_ref().map_or(0, |schema| schema.weight()),
             Err(Failure::Registry(why) | Failure::Schema(why)) => ENTRY_BYTES + why.len(),
@@ -126,7 +135,22 @@ impl Registry {
         }
     }
 
-    fn load(&self, subject: &str, key: SchemaKey) -> Found {
+    /// Chooses the original subject, unless it lacks the id: an application may pass a letter's headers on.
+    fn choose<'a>(&self, subjects: &'a Subjects, key: SchemaKey) -> Result<&'a str, Failure> {
+        let (Some(original), SchemaKey::Id(id)) = (&subjects.original, key) else { return Ok(&subjects.own) };
+        let subject = escaped(&format!("{}{original}", self.qualifier));
+        let path = format!("/schemas/ids/{id}/subjects?deleted=true&subject={subject}");
+        let is_original = |name: &str| name.rsplit(':').next() == Some(original.as_str());
+        let has_id = match self.hosts.exchange("GET", &path, None).map_err(Failure::Registry)? {
+            Ok(names) => names.as_array().into_iter().flatten().filter_map(|name| name.as_str()).any(is_original),
+            // The request for the schema reports any other refusal.
+            Err((status, _)) => status != 404,
+        };
+        Ok(if has_id { original.as_str() } else { subjects.own.as_str() })
+    }
+
+    fn load(&self, subjects: &Subjects, key: SchemaKey) -> Found {
+        let subject = self.choose(subjects, key)?;
         let route = match key {
             SchemaKey::Id(_) => "ids",
             SchemaKey::Guid(_) => "guids",
@@ -187,7 +211,7 @@ mod tests {
     #[test]
     fn the_cli_schema_cache_drops_the_oldest_entries_and_counts_a_replaced_one_once() {
         let mut registry = Registry::new(Hosts::at(Vec::new(), "registry", Login::default()), None);
-        let place = |id| (String::new(), SchemaKey::Id(id));
+        let place = |id| (Subjects::default(), SchemaKey::Id(id));
         for id in [1, 2, 3, 4, 5, 5, 5] {
             registry.keep(place(id), Err(Failure::Schema("x".repeat(CACHE_BYTES_MAX / 4))));
         }

@@ -1,5 +1,6 @@
 //! Decodes keys and values with the schemas that a viewer may read. The registry is loaded when a record needs it.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use crate::api::fetch::browser::Browser;
 use crate::http::registry::LocalViews;
 use crate::registry::{Code, Decider, Error, Options, Parser, Pattern, View};
 use crate::schemas::Schema;
-use crate::schemas::decode::{Choice, Decoded, Part, SchemaKey, decode, schema_header};
+use crate::schemas::decode::{Choice, Decoded, Part, SchemaKey, decode, original_topic, schema_header};
 use crate::types::records::writer::Content;
 
 /// The memory of remembered answers, and what each takes without its schema.
@@ -30,7 +31,7 @@ pub(super) struct Decoder<'a> {
     /// Set at the first use. The inner `None` means that it could not be loaded in time.
     view: Option<Option<Arc<View>>>,
     parser: Parser,
-    known: HashMap<(&'a str, bool, SchemaKey), Answer>,
+    known: HashMap<(Cow<'a, str>, bool, SchemaKey), Answer>,
     known_bytes: usize,
 }
 
@@ -57,7 +58,19 @@ impl<'a> Decoder<'a> {
         text_bytes_max: usize,
     ) -> Option<Decoded> {
         let (bytes, header) = (bytes_of(content, part)?, schema_header(part, content.headers()));
-        Some(decode(bytes, header, choice, text_bytes_max, &mut |key| self.look_up(topic, part, key)))
+        let mut look_up = |key| {
+            let original = self.original_topic(content, part, key).map(|name| Cow::Owned(name.to_owned()));
+            self.look_up(original.unwrap_or(Cow::Borrowed(topic)), part, key)
+        };
+        Some(decode(bytes, header, choice, text_bytes_max, &mut look_up))
+    }
+
+    /// Returns the topic that a dead letter was copied from, if its subject has the id. Otherwise an application may
+    /// have passed the header on to a record of its own. The viewer still needs the right to the schema.
+    pub fn original_topic<'c>(&mut self, content: &Content<'c>, part: Part, key: SchemaKey) -> Option<&'c str> {
+        let SchemaKey::Id(id) = key else { return None };
+        let topic = original_topic(content.headers())?;
+        self.ask(Some(topic), part, |decider, _| decider.subject_has(id)).then_some(topic)
     }
 
     /// Fails if a record needed the registry while it was loading. A search would otherwise miss that record.
@@ -75,12 +88,12 @@ impl<'a> Decoder<'a> {
         })
     }
 
-    fn look_up(&mut self, topic: &'a str, part: Part, key: SchemaKey) -> Answer {
+    fn look_up(&mut self, topic: Cow<'a, str>, part: Part, key: SchemaKey) -> Answer {
         let question = (topic, part == Part::Key, key);
         if let Some(known) = self.known.get(&question) {
             return known.clone();
         }
-        let (answer, weight) = match self.ask(Some(topic), part, |decider, parser| decider.parsed(key, parser)) {
+        let (answer, weight) = match self.ask(Some(&*question.0), part, |decider, parser| decider.parsed(key, parser)) {
             Ok(schema) => (Ok(Some(schema.clone())), schema.weight()),
             Err(error) if error.code == Code::SchemaNotFound => (Ok(None), 0),
             Err(error) => (Err(error.message), 0),

@@ -109,11 +109,16 @@ impl<'a> Rows<'a> {
         };
         let [key, value] = [Part::Key, Part::Value].map(|part| {
             let Decoded { format, text, is_cut, schema, error } = self.decode(lane, &content, part, SHOWN_BYTES_MAX)?;
+            let original = schema.and_then(|key| self.decoder.original_topic(&content, part, key));
             let (format, bytes, schema) =
                 (format.name(), bytes_of(&content, part)?.len(), schema.map(|it| it.to_string()));
-            Some(json!({
+            let mut shown = json!({
                 "format": format, "text": text, "bytes": bytes, "is_cut": is_cut, "schema": schema, "error": error,
-            }))
+            });
+            if let Some(topic) = original {
+                shown["schema_topic"] = topic.into();
+            }
+            Some(shown)
         });
         let headers = headers(&content);
         let left_out = content.headers().count() - headers.len();

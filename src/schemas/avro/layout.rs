@@ -1,7 +1,7 @@
 //! How the values of a schema are encoded. Unlike the types that are compared, it has logical types, and the order of
 //! symbols.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::schemas::json::Json;
 
@@ -9,6 +9,10 @@ use crate::schemas::json::Json;
 pub(in crate::schemas) struct Layout {
     pub(in crate::schemas) nodes: Box<[Node]>,
     pub(in crate::schemas) root: usize,
+    /// The full names of the named types, by their indexes, if a union needs them.
+    names: BTreeMap<usize, String>,
+    /// The unions in which two branches can have the same text.
+    ambiguous: BTreeSet<usize>,
 }
 
 /// A type. It names its parts by their indexes in the layout.
@@ -44,6 +48,24 @@ pub(in crate::schemas) enum Logical {
 }
 
 impl Layout {
+    /// Returns a branch's name in Avro's JSON encoding, if its value alone would not say which branch it is.
+    pub(in crate::schemas) fn label(&self, union: usize, branch: usize) -> Option<&str> {
+        Some(match self.nodes[branch] {
+            _ if !self.ambiguous.contains(&union) => return None,
+            Node::Null | Node::Union(_) => return None,
+            Node::Boolean => "boolean",
+            Node::Int(_) => "int",
+            Node::Long(_) => "long",
+            Node::Float => "float",
+            Node::Double => "double",
+            Node::Bytes(_) => "bytes",
+            Node::String => "string",
+            Node::Array(_) => "array",
+            Node::Map(_) => "map",
+            Node::Fixed(..) | Node::Enum(_) | Node::Record(_) => self.names.get(&branch)?.as_str(),
+        })
+    }
+
     pub(super) fn weight(&self) -> usize {
         let heap = |node: &Node| match node {
             Node::Enum(symbols) => symbols.iter().map(|symbol| size_of_val(symbol) + symbol.len()).sum(),
@@ -51,8 +73,25 @@ impl Layout {
             Node::Union(branches) => size_of_val(&**branches),
             _ => 0,
         };
-        self.nodes.iter().map(|node| size_of::<Node>() + heap(node)).sum()
+        let names = self.names.values().map(|name| size_of::<(usize, String)>() + name.len());
+        self.nodes.iter().map(|node| size_of::<Node>() + heap(node)).chain(names).sum()
     }
+}
+
+/// Returns whether a type is a union of several records or maps, several enums, or several `fixed` of one logical type.
+fn is_ambiguous(node: &Node, nodes: &[Node]) -> bool {
+    let Node::Union(branches) = node else { return false };
+    let mut kinds = branches.iter().filter_map(|branch| match nodes[*branch] {
+        Node::Record(_) | Node::Map(_) => Some("object"),
+        Node::Enum(_) => Some("symbol"),
+        Node::Fixed(_, Some(Logical::Uuid)) => Some("uuid"),
+        Node::Fixed(_, Some(Logical::Duration)) => Some("duration"),
+        Node::Fixed(_, Some(_)) => Some("decimal"),
+        Node::Fixed(_, None) => Some("bytes"),
+        _ => None,
+    });
+    let mut seen = BTreeSet::new();
+    kinds.any(|kind| !seen.insert(kind))
 }
 
 /// Reads normal forms, which are valid and refer to types by their full names.
@@ -65,7 +104,12 @@ pub(super) struct Builder {
 impl Builder {
     pub(super) fn finish(mut self, normal: &Json) -> Layout {
         let root = self.add(normal, "");
-        Layout { nodes: self.nodes.into(), root }
+        let (mut names, mut ambiguous) = (BTreeMap::new(), BTreeSet::new());
+        ambiguous.extend((0..self.nodes.len()).filter(|at| is_ambiguous(&self.nodes[*at], &self.nodes)));
+        if !ambiguous.is_empty() {
+            names.extend(self.names.into_iter().map(|(name, at)| (at, name)));
+        }
+        Layout { nodes: self.nodes.into(), root, names, ambiguous }
     }
 
     pub(super) fn add(&mut self, normal: &Json, namespace: &str) -> usize {

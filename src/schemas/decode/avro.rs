@@ -1,4 +1,4 @@
-//! Writes Avro's binary encoding as JSON. A union is the value of its branch.
+//! Writes Avro's binary encoding as JSON. A union is the value of its branch, with its name where that is needed.
 
 use super::input::{Input, utf8};
 use super::logical;
@@ -12,20 +12,20 @@ pub(super) fn write(layout: &Layout, payload: &[u8], out: &mut Output) -> Result
         logical::bytes(input.sized().ok().filter(|_| input.0.is_empty()).unwrap_or(payload), logical, out);
         return Ok(());
     }
-    let mut walk = Walk { nodes: &layout.nodes, input: Input(payload), out };
+    let mut walk = Walk { layout, input: Input(payload), out };
     walk.value(layout.root, 0)?;
     walk.input.end()
 }
 
 struct Walk<'a> {
-    nodes: &'a [Node],
+    layout: &'a Layout,
     input: Input<'a>,
     out: &'a mut Output,
 }
 
 impl<'a> Walk<'a> {
     fn value(&mut self, node: usize, depth: usize) -> Result<(), String> {
-        match &self.nodes[node] {
+        match &self.layout.nodes[node] {
             Node::Null => self.out.push("null"),
             Node::Boolean => match self.input.array()? {
                 [0] => self.out.push("false"),
@@ -49,7 +49,11 @@ impl<'a> Walk<'a> {
             // No branch is a union, so the depth bounds this too.
             Node::Union(branches) => {
                 let branch = self.one_of(branches, "a union has no branch")?;
+                let Some(label) = self.layout.label(node, *branch) else { return self.value(*branch, depth) };
+                self.out.push("{");
+                self.out.key(label);
                 self.value(*branch, depth)?;
+                self.out.push("}");
             }
             Node::Array(item) => self.blocks(*item, false, deeper(depth)?)?,
             Node::Map(item) => self.blocks(*item, true, deeper(depth)?)?,

@@ -133,6 +133,15 @@ pub(crate) fn schema_header<'a>(
     headers.into_iter().filter(|(name, _)| *name == wanted).last()?.1
 }
 
+/// Returns the topic that a dead letter was copied from. Any producer can write that header, so only a topic's name
+/// counts: it cannot name a context, and is safe in a message.
+pub(crate) fn original_topic<'a>(headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> Option<&'a str> {
+    const NAME_BYTES_MAX: usize = 249;
+    let name = headers.into_iter().filter(|(name, _)| *name == b"__dlq.errors.topic").last()?.1?;
+    let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
+    str::from_utf8(name).ok().filter(|_| (1..=NAME_BYTES_MAX).contains(&name.len()) && name.iter().all(is_legal))
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Decoded {
     pub(crate) format: Format,

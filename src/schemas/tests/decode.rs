@@ -39,6 +39,27 @@ const AVRO_CASES: &[(&str, &[Case])] = &[
         "{'type':'map','values':'boolean'}",
         &[(b"\x01\x06\x02a\x01\x02\x02{\0\0", "{'a':true,'{':false}"), (b"\x01\x08\x02a\x01\0", "!size")],
     ),
+    (
+        "['null','int',{'type':'record','name':'shop.Paid','fields':[{'name':'order','type':'string'}]},
+          {'type':'record','name':'Cancelled','fields':[{'name':'order','type':'string'}]}]",
+        &[
+            (b"\x04\x027", "{'shop.Paid':{'order':'7'}}"),
+            (b"\x06\x027", "{'Cancelled':{'order':'7'}}"),
+            (b"\x02\x02", "{'int':1}"),
+            (b"\0", "null"),
+        ],
+    ),
+    (
+        "{'type':'record','name':'n.R','fields':[{'name':'r','type':['R',{'type':'map','values':'int'}]}]}",
+        &[(b"\0\x02\0", "{'r':{'n.R':{'r':{'map':{}}}}}")],
+    ),
+    (
+        "{'type':'array','items':[{'type':'enum','name':'A','symbols':['X']},
+          {'type':'enum','name':'B','symbols':['X']}]}",
+        &[(b"\x04\0\0\x02\0\0", "[{'A':'X'},{'B':'X'}]")],
+    ),
+    ("[{'type':'fixed','name':'A','size':1},{'type':'fixed','name':'B','size':1}]", &[(b"\x02x", "{'B':'x'}")]),
+    ("['null','int',{'type':'record','name':'R','fields':[]}]", &[(b"\x02\x02", "1"), (b"\x04", "{}")]),
     (NULLS, &[(b"\x04\0", "[null,null]")]),
     (LIST, &[(b"\x02\0", "{'next':{'next':null}}"), (b"\x01", "!no branch -1")]),
     ("{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}", &[(b"", "!64 levels")]),

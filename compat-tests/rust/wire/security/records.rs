@@ -121,6 +121,40 @@ fn a_schema_is_shown_and_decodes_a_record_only_with_the_registrys_right() {
 }
 
 #[test]
+fn a_dead_letter_is_decoded_in_the_context_of_its_job_and_its_header_gives_no_right() {
+    let node = Secured::start(&[registry::LISTENER, "katomic.registry.authorization=true"]);
+    node.run("topic create in; user create ann; acl create --allow-principal ann --operation read --topic in");
+    let (admin, ann, at) = ([&*login("admin", PASSWORD)], [&*login("ann", PASSWORD)], &node.nodes[0].http);
+    for (subject, field) in [("users-value", "age"), (":.billing:jobs-value", "cents"), (":.eu:in-value", "own")] {
+        let schema = json!({ "type": "record", "name": "R", "fields": [{ "name": field, "type": "int" }] });
+        let body = json!({ "schema": schema.to_string() }).to_string();
+        assert_eq!(registry::decided(at, &format!("POST /subjects/{subject}/versions"), &admin, &body).ok()["id"], 1);
+    }
+    let letters = [("jobs", "cents"), ("users", "age"), ("unknown", "own"), (":.billing:jobs", "own")];
+    for (topic, _) in letters {
+        node.try_run(&format!("topic produce in -H __dlq.errors.topic={topic}"), "\0\0\0\0\x01T").unwrap();
+    }
+    let value = |offset: usize, user: &[&str]| {
+        let path = format!("{RECORDS}&from={offset}:{}", offset + 1);
+        found("the row is shown", || Some(get(&node, &path, user).ok()["records"].get(0)?["value"].clone()))
+    };
+    let expected = letters.map(|(_, field)| format!(r#"{{"{field}":42}}"#));
+    for (offset, text) in expected.iter().enumerate() {
+        assert_eq!(value(offset, &admin)["text"], *text);
+    }
+    assert_eq!(value(0, &admin)["schema_topic"], "jobs");
+    let download = "record?topic=in&partition=0&offset=0&format=schema";
+    assert_eq!(get(&node, download, &admin).text, expected[0]);
+    let consume = format!("topic consume in --decode --registry {at}");
+    assert_eq!(Vec::from_iter(node.run(&consume).lines()), expected);
+
+    assert_eq!(value(0, &ann)["text"], "000000000154");
+    assert_eq!(value(2, &ann)["text"], expected[2]);
+    assert!(!get(&node, download, &ann).text.contains("cents"));
+    assert!(node.try_run(&format!("{consume} --user ann"), "").unwrap_err().contains("stopped before offset 0"));
+}
+
+#[test]
 fn a_new_development_node_shows_records_under_its_own_names_until_logins_are_turned_on() {
     let mut node = unsecured(&["katomic.page.hosts=one.example, https://Two.example:8443/"]);
     start_with_record(&mut node);

@@ -13,7 +13,8 @@ const partSection = (title, part, one, params) => {
   return element('section', { id: part },
     element('nav', { className: 'title' }, element('h3', {}, title),
       element('span', {}, badge(seen.format), ' ', quiet(size(seen.bytes))),
-      seen.schema != null && link({ view: 'schema', id: seen.schema, topic: one.topic, part }, `Schema ${seen.schema}`),
+      seen.schema != null &&
+        link({ view: 'schema', id: seen.schema, topic: seen.schema_topic ?? one.topic, part }, `Schema ${seen.schema}`),
       download('raw', 'Download'), !seen.error && seen.format !== 'text' && download(chosen, 'Download as text'),
       element('select', { ariaLabel: `Format of the ${part}`, onchange },
         FORMATS.map(format => element('option', { defaultSelected: format === chosen }, format)))),
