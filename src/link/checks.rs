@@ -1,4 +1,5 @@
-//! Runs the checks that read a whole partition, on threads of their own: of keys that are in doubt, and of the schemas.
+//! Runs the checks that read a partition, on threads of their own: of keys that are in doubt, of the schemas, and of
+//! the first records where no topic id shows that a topic was created again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,17 +19,20 @@ use crate::config::security::client::LinkSource;
 use crate::registry::STACK_BYTES;
 use crate::state::Machine;
 use crate::state::link::{LinkAction, LinkUpdate, Review, SCHEMAS};
-use crate::types::TopicPartition;
 use crate::types::trees::CollectTree;
+use crate::types::{LogIndex, TopicPartition};
 
 const THREADS_MAX: usize = 2;
 /// A check is repeated after this many times as long as it took, unless something waits for it.
 const REST_FACTOR: u32 = 10;
 /// A partition that had all records this recently is not behind.
 const CAUGHT_UP_WITHIN_MS: i64 = 5_000;
+/// Each attempt at a promotion compares the beginnings again, unless that takes longer. It could never succeed then.
+const REPEATED_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
+    Beginning,
     Keys,
     Schemas,
 }
@@ -38,6 +42,7 @@ type Check = (Subject, TopicPartition);
 /// A check that has ended.
 struct Checked {
     began: Instant,
+    began_after: LogIndex,
     took: Duration,
     /// The end of the mirror up to which it has read.
     result: Result<i64, String>,
@@ -81,6 +86,22 @@ fn schemas_of(machine: &Machine) -> Option<TopicPartition> {
     Some(TopicPartition { topic: mirror.id, partition: 0 })
 }
 
+impl Shared {
+    /// Returns the partitions without a topic id whose beginnings a promotion has yet to compare.
+    fn unproven(&self, machine: &Machine) -> Vec<Check> {
+        let Some(link) = machine.link() else { return Vec::new() };
+        let took = self.ended.iter().filter(|(check, _)| check.0 == Subject::Beginning).map(|(_, it)| it.took);
+        let is_repeated = took.sum::<Duration>() < REPEATED_WITHIN;
+        let is_unproven = |check: &Check| {
+            let stored = machine.topics().partition(check.1).filter(|it| it.log_start_offset.0 < it.next_offset.0);
+            let last = self.ended.get(check).filter(|it| !is_repeated || it.began_after >= link.changed_at);
+            stored.is_some_and(|stored| last.is_none_or(|it| it.result != Ok(stored.next_offset.0)))
+        };
+        let without_id = link.partitions.keys().filter(|of| link.mirrors.get(&of.topic) == Some(&None));
+        without_id.map(|of| (Subject::Beginning, *of)).filter(is_unproven).collect()
+    }
+}
+
 /// Starts the checks that are due, and makes a promotion wait for all that have not passed.
 pub(super) fn start_due(
     (session, settings): (&Arc<Session>, &LinkSource),
@@ -92,15 +113,18 @@ pub(super) fn start_due(
     let held = progress.iter().filter(|(_, it)| it.doubted_since().is_some()).map(|(of, _)| *of);
     let keys: BTreeSet<Check> = held.chain(machine.doubted()).map(|of| (Subject::Keys, of)).collect_tree();
     let (mut due, mut lines) = (Vec::new(), Vec::new());
-    for check @ (subject, of) in keys.into_iter().chain(schemas_of(&machine).map(|of| (Subject::Schemas, of))) {
+    let schemas = schemas_of(&machine).map(|of| (Subject::Schemas, of));
+    let unproven = if is_clear { shared.unproven(&machine) } else { Vec::new() };
+    for check @ (subject, of) in keys.into_iter().chain(schemas).chain(unproven) {
         let Some((progress, stored)) = progress.get(&of).zip(machine.topics().partition(of)) else { continue };
         let (last, since) = (shared.ended.get(&check), progress.doubted_since().filter(|_| subject == Subject::Keys));
         let has_passed = last.is_some_and(|it| it.result == Ok(stored.next_offset.0) && Some(it.began) >= since);
         let is_stored = subject == Subject::Keys && since.is_none();
-        if has_passed && !(is_stored && has_doubts) {
+        if has_passed && subject != Subject::Beginning && !(is_stored && has_doubts) {
             continue;
         }
         let what = match subject {
+            Subject::Beginning => format!("the first records of partition {} of {}", of.partition, progress.place.0),
             Subject::Keys => format!("the keys of partition {} of {}", of.partition, progress.place.0),
             Subject::Schemas => "the schemas".to_owned(),
         };
@@ -144,7 +168,7 @@ fn work(session: &Session, source: Source) {
             shared.running.insert(next.0);
             next
         };
-        let began = Instant::now();
+        let (began, began_after) = (Instant::now(), session.applied());
         let result = catch_unwind(AssertUnwindSafe(|| run(session, &mut source, check, &place)));
         let result = result.unwrap_or_else(|_| Err("a panic, which the leader has logged".to_owned()));
         if result.is_err() {
@@ -152,7 +176,7 @@ fn work(session: &Session, source: Source) {
         }
         let mut shared = session.checks.0.lock();
         shared.running.remove(&check);
-        shared.ended.insert(check, Checked { began, took: began.elapsed(), result });
+        shared.ended.insert(check, Checked { began, began_after, took: began.elapsed(), result });
     }
 }
 
@@ -170,7 +194,14 @@ fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, p
     if session.read()?.1.source_id.as_deref() != Some(&source.1.cluster_id) {
         return Err("the source's cluster id has changed".to_owned());
     }
-    match keys::compare([source, &mut mirror], place, end)? {
+    let found = if subject == Subject::Beginning {
+        let is_compacted = session.read()?.0.topics().get(of.topic).is_some_and(|topic| topic.settings.compact);
+        keys::compare_beginnings([source, &mut mirror], place, end, is_compacted)?
+    } else {
+        keys::compare([source, &mut mirror], place, end)?
+    };
+    match found {
+        None if subject == Subject::Beginning => Ok(end),
         None => session.update(LinkUpdate::Compared(of, began_after)).map(|()| end),
         Some(why) => session.propose(LinkAction::Stop(vec![(of, format!("{why}; {COPY_AGAIN}"))])).and(Err(why)),
     }

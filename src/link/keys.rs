@@ -11,10 +11,45 @@ use super::source::Place;
 /// The keys in memory, about 35 MB. If there are more, the logs are read again for each half of them.
 const KEYS_MAX: usize = if cfg!(test) { 4 } else { 900_000 };
 
+/// How much of its beginning tells a log from another.
+const BEGINNING_BYTES: i32 = 64 << 10;
+
 enum Verdict {
     Equal,
     Differs(String),
     TooManyKeys,
+}
+
+fn other_records((offset, what): (i64, String)) -> String {
+    format!("the source now has other records at offset {offset}: {what}")
+}
+
+/// Returns how the mirror differs, if it began as the copy of another log than the source has now.
+///
+/// Only its oldest record can show that it did not: any later one may come from the new log. If compaction has left
+/// the two with different first records, the keys decide.
+pub(super) fn compare_beginnings(
+    both: [&mut dyn Cluster; 2],
+    place: &Place,
+    end: i64,
+    is_compacted: bool,
+) -> Result<Option<String>, String> {
+    let [source, mirror] = both;
+    let start = source.bounds(place)?.start.max(mirror.bounds(place)?.start);
+    let [mut theirs, mut ours] = [0, 1].map(|side| Records::new(side, place, start..end));
+    (theirs.bytes_max, ours.bytes_max) = (BEGINNING_BYTES, BEGINNING_BYTES);
+    match [theirs.next(source)?, ours.next(mirror)?] {
+        [None, None] => Ok(None),
+        [Some(one), Some(other)] if one.offset == other.offset => {
+            let pairs = [(one, other)].into_iter().chain(theirs.into_fetched().zip(ours.into_fetched()));
+            let mut common = pairs.filter(|(one, other)| one.offset == other.offset);
+            Ok(common.find_map(|(one, other)| difference([Some(one), Some(other)])).map(other_records))
+        }
+        [Some(one), other] if !is_compacted && one.key.is_none() => {
+            Ok(difference([Some(one), other]).map(other_records))
+        }
+        _ => compare([source, mirror], place, end),
+    }
 }
 
 /// Returns how the mirror differs below `end`, if it does. `both` has the source and the mirror.
@@ -45,9 +80,9 @@ fn compare_part(
     while let Some(first) = next.iter().flatten().min_by_key(|record| record.offset).copied() {
         let has = next.map(|record| record.is_some_and(|it| it.offset == first.offset));
         if has == [true; 2]
-            && let Some((offset, what)) = difference(next)
+            && let Some(found) = difference(next)
         {
-            return Ok(Verdict::Differs(format!("the source now has other records at offset {offset}: {what}")));
+            return Ok(Verdict::Differs(other_records(found)));
         }
         match first.key.filter(|key| is_wanted(*key)) {
             Some(key) if has == [true; 2] || first.value.is_none() => _ = alone.remove(&key),
@@ -99,7 +134,7 @@ mod tests {
             Ok(0..self.len() as i64)
         }
 
-        fn fetch(&mut self, _: &Place, from: i64) -> Result<(Option<Fetched>, bool), String> {
+        fn fetch(&mut self, _: &Place, from: i64, _: i32) -> Result<(Option<Fetched>, bool), String> {
             let batch =
                 (0..).zip(self.bytes()).find(|(offset, key)| *offset >= from && *key != b'.').map(|(offset, key)| {
                     let record = [14, 0, 0, 0, 2, key.to_ascii_lowercase(), u8::from(key.is_ascii_uppercase()), 0];
@@ -107,6 +142,21 @@ mod tests {
                 });
             let records = batch.map(|batch| batch.bytes().clone()).unwrap_or_default();
             Ok((Some(Fetched { records, last_stable_offset: i64::MAX, ..Fetched::default() }), false))
+        }
+    }
+
+    #[test]
+    fn a_common_record_proves_the_same_log_only_if_both_begin_with_it() {
+        for (mut source, mut mirror, expected) in [
+            ("abc", "abc", "Ok(None)"),
+            (".bac", "abac", "Ok(None)"),
+            ("xbc", "abc", "offset 0: the keys differ"),
+            ("..cd", "abcd", "the key at offset 0"),
+            ("xycd", "..cd", "other records at offset 0"),
+        ] {
+            let end = mirror.len() as i64;
+            let found = format!("{:?}", compare_beginnings([&mut source, &mut mirror], &("in".into(), 0), end, true));
+            assert!(found.contains(expected), "{source} {mirror}: {found}");
         }
     }
 

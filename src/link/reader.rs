@@ -31,7 +31,7 @@ pub(super) trait Cluster {
     fn bounds(&mut self, place: &Place) -> Result<Range<i64>, String>;
 
     /// Fetches committed records. Also returns whether the response was throttled.
-    fn fetch(&mut self, place: &Place, offset: i64) -> Result<(Option<Fetched>, bool), String>;
+    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String>;
 }
 
 impl Cluster for (Source, Layout) {
@@ -43,9 +43,9 @@ impl Cluster for (Source, Layout) {
         Ok(list(EARLIEST)?..list(LATEST)?)
     }
 
-    fn fetch(&mut self, place: &Place, offset: i64) -> Result<(Option<Fetched>, bool), String> {
-        let from = [(place.clone(), offset, FETCH_BYTES_MAX)];
-        let response = self.0.with(self.1.leader(place)?, |client| fetch(client, &from, FETCH_BYTES_MAX))?;
+    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String> {
+        let from = [(place.clone(), offset, bytes_max)];
+        let response = self.0.with(self.1.leader(place)?, |client| fetch(client, &from, bytes_max))?;
         let data = response.responses.iter().flat_map(|topic| &topic.partitions).next();
         check(data.map_or(0, |data| data.error_code), None)?;
         std::thread::sleep(Duration::from_millis(response.throttle_time_ms.clamp(0, 30_000).unsigned_abs().into()));
@@ -63,8 +63,8 @@ impl Cluster for Local<'_> {
         Ok(partition.log_start_offset.0..partition.next_offset.0)
     }
 
-    fn fetch(&mut self, _: &Place, offset: i64) -> Result<(Option<Fetched>, bool), String> {
-        let (session, bytes_max) = (self.0, FETCH_BYTES_MAX as usize);
+    fn fetch(&mut self, _: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String> {
+        let (session, bytes_max) = (self.0, bytes_max.unsigned_abs() as usize);
         if session.is_over() {
             return Err("the link has stopped on this node".to_owned());
         }
@@ -121,12 +121,19 @@ pub(super) struct Records {
     place: Place,
     /// The offsets that are not fetched yet.
     pub left: Range<i64>,
+    /// The limit of one fetch.
+    pub bytes_max: i32,
     fetched: VecDeque<Digest>,
 }
 
 impl Records {
     pub fn new(side: usize, place: &Place, left: Range<i64>) -> Self {
-        Self { side, place: place.clone(), left, fetched: VecDeque::new() }
+        Self { side, place: place.clone(), left, bytes_max: FETCH_BYTES_MAX, fetched: VecDeque::new() }
+    }
+
+    /// Returns the records that are left of the last fetch.
+    pub fn into_fetched(self) -> impl Iterator<Item = Digest> {
+        self.fetched.into_iter()
     }
 
     pub fn next(&mut self, cluster: &mut dyn Cluster) -> Result<Option<Digest>, String> {
@@ -143,12 +150,12 @@ impl Records {
     /// Passes the records of one response to `take`, until it returns false. If the cluster serves no more, `left`
     /// ends there.
     fn fetch(&mut self, cluster: &mut dyn Cluster, mut take: impl FnMut(&Record<'_>) -> bool) -> Result<(), String> {
-        let (Self { side, place, left, .. }, mut empty) = (self, 0);
+        let (Self { side, place, left, bytes_max, .. }, mut empty) = (self, 0);
         let Range { start, end } = *left;
         let failed =
             |error: String| format!("{}: partition {} of {}, offset {start}: {error}", NAMES[*side], place.1, place.0);
         while left.start == start && left.start < left.end {
-            let (data, is_throttled) = cluster.fetch(place, start).map_err(failed)?;
+            let (data, is_throttled) = cluster.fetch(place, start, *bytes_max).map_err(failed)?;
             if let Some(mut data) = data {
                 let take = |record: &Record<'_>| record.offset >= end || take(record);
                 read_from(

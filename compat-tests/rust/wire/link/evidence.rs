@@ -80,6 +80,43 @@ fn a_topic_without_an_id_that_is_created_again_stops_its_mirror_whether_or_not_t
 }
 
 #[test]
+fn a_promotion_finds_a_topic_without_an_id_that_was_created_again_between_two_fetches() {
+    // The new topic is longer, as long, or compacted up to the mirror's end.
+    for (policy, count, compacted) in [("compact", 80, 0), ("delete", 50, 0), ("compact", 80, 50)] {
+        let create = |source: &mut Data, count: usize, value: &str| {
+            source.topics.clear();
+            fill(source, count, value);
+            source.set("in", "cleanup.policy", policy);
+        };
+        let Some(linked) = Linked::start(&[], |source| create(source, 50, "old")) else { return };
+        linked.run("promote --dry-run --timeout 60").unwrap();
+        let mut source = linked.source.data();
+        create(&mut source, count, "new");
+        compact(&mut source, &Vec::from_iter(0..compacted));
+        drop(source);
+        linked.run("promote --timeout 12").unwrap_err();
+        linked.await_status("stopped", "at offset 0");
+        assert_eq!(linked.node.connect().delete_topic("in"), 0);
+        linked.await_round();
+        linked.run("promote --timeout 60").unwrap();
+        assert_eq!(linked.read("in"), Vec::from_iter((compacted..count as i64).map(|offset| format!("{offset}:new"))));
+    }
+}
+
+#[test]
+fn a_topic_without_an_id_that_is_gone_for_a_moment_is_not_promoted_with_its_old_records() {
+    for gone_ms in [30, 300, 900] {
+        let Some(linked) = Linked::start(&[], |source| fill(source, 50, "old")) else { return };
+        linked.await_round();
+        linked.source.data().topics.clear();
+        std::thread::sleep(std::time::Duration::from_millis(gone_ms));
+        fill(&mut linked.source.data(), 80, "new");
+        assert!(linked.run("promote --timeout 12").is_err(), "it was gone for {gone_ms} ms");
+        linked.await_status("stopped", "delete the mirror");
+    }
+}
+
+#[test]
 fn a_leader_epoch_or_a_log_start_that_falls_stops_a_mirror_that_has_no_batch_to_compare() {
     let prepare = |source: &mut Data| {
         source.log("elected", 0).epoch = 1;
