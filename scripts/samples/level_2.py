@@ -8,6 +8,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -41,7 +42,7 @@ SETTINGS = (
     f"katomic.link.bootstrap.servers={address(SOURCE, KAFKA)}",
 )
 BACKUP = "katomic.backup.retention.ms=-1"
-# How many of the steps in `write` each sample has.
+# How many of the steps in `main` each sample has.
 SAMPLES = {"tiered": 0, "receipts": 1, "send-order": 2, "linked": 3, "killed": 3, "promoted": 4}
 
 
@@ -105,8 +106,7 @@ def await_backup(data: Path) -> None:
     wait_for("the backup", lambda: any(found["to_ms"] >= now_ms for found in json.loads(katomic(ranges))))
 
 
-def write(data: Path, name: str) -> None:
-    steps = [write_receipt_and_schemas, write_send_order, write_link, promote][: SAMPLES[name]]
+def write(data: Path, name: str, steps: list[Callable[[], None]]) -> None:
     with running(data, 1, *SETTINGS, *([BACKUP] if name == "killed" else [])) as node:
         ready(1)
         if name == "killed":
@@ -140,7 +140,7 @@ def main() -> None:
         write_source()
         for name in SAMPLES:
             data = Path(scratch) / name
-            write(data, name)
+            write(data, name, [write_receipt_and_schemas, write_send_order, write_link, promote][: SAMPLES[name]])
             # It names the folder of the store on this machine.
             (data / "store.json").unlink(missing_ok=True)
             keep(data, out / name)

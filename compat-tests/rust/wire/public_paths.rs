@@ -476,3 +476,6 @@ use katomic::state::command::atomic::{
 use katomic::state::command::link::{
     CopiedRecords as _, LinkAction as _, LinkChange as _, Patterns as _, Report as _, Round as _, Stopped as _,
 };
+
+// Added by e1cf40b1
+use katomic::state::command::link::{LinkOptions as _, LinkUpdate as _, Review as _};

@@ -303,20 +303,24 @@ async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
 }
 
 #[tokio::test]
-async fn frames_of_feature_level_2_are_decoded_and_encoded_to_the_same_bytes() {
-    let Decoded { hellos, entries, capabilities, .. } = Decoded::of("940c7345").await;
-    assert!(capabilities.iter().all(|peer| peer.supported == FeatureLevel::ATOMIC));
-    for (hello, caller) in hellos.iter().zip(capabilities) {
-        assert_eq!(Capabilities::WITHOUT_LOG.accept(hello, caller).unwrap().version, caller.version_max);
+async fn frames_of_feature_levels_2_and_3_are_decoded_and_encoded_to_the_same_bytes() {
+    for (release, level) in [("940c7345", FeatureLevel::ATOMIC), ("e1cf40b1", FeatureLevel::QUEUES)] {
+        let Decoded { hellos, entries, capabilities, .. } = Decoded::of(release).await;
+        assert!(capabilities.iter().all(|peer| peer.supported == level));
+        for (hello, caller) in hellos.iter().zip(capabilities) {
+            assert_eq!(Capabilities::WITHOUT_LOG.accept(hello, caller).unwrap().version, caller.version_max);
+        }
+        assert!(!hellos.is_empty() && !entries.is_empty());
     }
-    assert!(!hellos.is_empty() && !entries.is_empty());
 }
 
 /// `compat-tests/rust/wire/backup/releases.rs` checks their content.
 #[test]
-fn the_samples_of_feature_levels_1_and_2_cover_their_checkpoint_formats() {
+fn the_samples_of_feature_levels_1_to_3_cover_their_checkpoint_formats() {
     let formats = |name| checkpoint_formats(&disk_with(&format!("97f757c/{name}")));
     assert_eq!(["groups", "secured", "backed-up"].map(formats), [(3, 6), (3, 7), (5, 8)]);
     let formats = |name| checkpoint_formats(&disk_with(&format!("940c7345/{name}")));
     assert_eq!(["tiered", "receipts", "send-order", "linked"].map(formats), [(5, 9), (5, 10), (6, 11), (6, 12)]);
+    let formats = |name| checkpoint_formats(&disk_with(&format!("e1cf40b1/{name}")));
+    assert_eq!(["linked", "promoted"].map(formats), [(6, 13); 2]);
 }

@@ -1,7 +1,8 @@
-//! Starts nodes on the data directories that releases 97f757c and 940c7345 wrote, and restores their backups.
+//! Starts nodes on the data directories that released builds wrote, and restores their backups.
 //! `src/log/tests/samples/README.md` lists the samples.
 
 mod level_2;
+mod level_3;
 
 use std::path::{Path, PathBuf};
 

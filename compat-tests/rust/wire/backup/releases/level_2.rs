@@ -14,9 +14,9 @@ const WRITE: &str = r#"{"records": [{"topic": "stock", "key": "stock-0", "value"
 const STRING: &str = r#""string""#;
 
 /// The HTTP listeners of a node.
-struct Ports {
-    proxy: String,
-    registry: String,
+pub(super) struct Ports {
+    pub proxy: String,
+    pub registry: String,
 }
 
 type Check = fn(&Rig, &Ports);
@@ -26,7 +26,14 @@ const CHECKS: [Check; 5] = [|rig, _| has_tiered_records(rig), has_receipt, has_s
 
 /// Starts a node with `start`, which gets its settings and the first `count` checks.
 fn checked(count: usize, start: impl FnOnce(&[&str], &dyn Fn(&Rig)) -> Option<Rig>) -> Option<Rig> {
-    let ports = Ports { proxy: port(), registry: port() };
+    checked_at(&Ports { proxy: port(), registry: port() }, count, start)
+}
+
+pub(super) fn checked_at(
+    ports: &Ports,
+    count: usize,
+    start: impl FnOnce(&[&str], &dyn Fn(&Rig)) -> Option<Rig>,
+) -> Option<Rig> {
     let own = [
         format!("katomic.http.proxy.addr={}", ports.proxy),
         format!("katomic.registry.addr={}", ports.registry),
@@ -36,7 +43,7 @@ fn checked(count: usize, start: impl FnOnce(&[&str], &dyn Fn(&Rig)) -> Option<Ri
     let open = SETTINGS.into_iter().filter(|it| !it.contains("auth") && !it.starts_with("super.users"));
     let mut settings: Vec<&str> = open.collect();
     settings.extend(own.iter().map(String::as_str));
-    start(&settings, &|rig| CHECKS[..count].iter().for_each(|check| check(rig, &ports)))
+    start(&settings, &|rig| CHECKS[..count].iter().for_each(|check| check(rig, ports)))
 }
 
 fn open(name: &str, count: usize) -> Option<Rig> {
@@ -77,11 +84,11 @@ fn has_mirror(rig: &Rig, _: &Ports) {
     assert_eq!(committed(&mut rig.broker.connect(), &named("reader"), &named("mirror")).1, 3);
 }
 
-fn writes_to_the_mirror(rig: &Rig) -> bool {
+pub(super) fn writes_to_the_mirror(rig: &Rig) -> bool {
     cli(&["topic", "produce", "mirror", "--brokers", rig.broker.addr()]).run_with("new\n").is_ok
 }
 
-fn promote(rig: &Rig) {
+pub(super) fn promote(rig: &Rig) {
     assert!(!writes_to_the_mirror(rig));
     let Output { is_ok, out, err, .. } =
         cli(&["link", "promote", "--force", "--admin-addr", rig.broker.admin().unwrap()]).run();
