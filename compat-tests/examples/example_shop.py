@@ -45,10 +45,10 @@ class Shop:
         self.sent: list[Record] = []
         self.starts, case.patience = 0, 180
 
-    def start(self, name: str = "") -> Process:
+    def start(self, name: str = "", command: Sequence[object] = ()) -> Process:
         self.starts += 1
         variables = os.environ | self.variables | ({"WORKER_NAME": name} if name else {})
-        process = self.case.spawn(f"{self.worker}-{self.starts}", self.command, env=variables)
+        process = self.case.spawn(f"{self.worker}-{self.starts}", command or self.command, env=variables)
         self.case.checks.append(process.check_running)
         return process
 

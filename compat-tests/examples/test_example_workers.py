@@ -3,13 +3,13 @@
 import re
 import signal
 
-from example_shop import ACLS, Shop, deny
+from example_shop import ACLS, Shop, deny, program
 from harness import Cluster, Node
 from harness.kafka import Kafka
 from pytest import mark, param
 
-GATE = [mark.stage("examples"), mark.gate, mark.profile("debug"), mark.budget(60)]
-MORE = [mark.stage("examples-all"), mark.extended, mark.needs("java", "go", "make")]
+GATE = [mark.stage("examples", kills=2), mark.gate, mark.profile("debug"), mark.budget(60)]
+MORE = [mark.stage("examples-all", kills=(2, 1)), mark.extended, mark.needs("java", "go", "make")]
 TRANSACTIONAL = "python", "java", "go", "rust"
 WORKERS = *TRANSACTIONAL, "plain"
 # By name: the commands that cause it, and how the clients word it.
@@ -27,52 +27,53 @@ def extended(*values):
     return [param(value, marks=MORE) for value in values]
 
 
-def disturb(shop, crash, crashes):
-    first = shop.start()
-    with shop.feeding():
-        shop.await_progress(first)
-        second = shop.start("shipping-2")
-        shop.await_progress(second)
-        for _ in range(crashes):
-            crash()
-            shop.await_progress(first)
-            shop.kill(first)
-            shop.await_progress(first := shop.start())
-            shop.await_progress(second)
-
-
 @mark.parametrize(
     "mode", [param("python", marks=GATE), *extended("java", "go", "rust", "ordered", "deduplicated", "fused")]
 )
-def test_two_instances_store_every_output_through_kills_of_the_leader_and_a_worker(case, mode):
+def test_two_instances_store_every_output_through_kills_of_the_leader_and_a_worker(case, mode, size):
     fused = ["outbox.fused.enabled=true", "outbox.fused.flush.ms=30000"] if mode == "fused" else []
     cluster = Cluster(case, 3, ["num.partitions=4", *fused])
     shop = Shop(case, mode if mode in TRANSACTIONAL else "plain", cluster.bootstrap)
     cluster.start()
     if mode == "deduplicated":
         cluster.cli("topic", "create", "invoices", "shipments", "-c", "katomic.dedupe.header=id")
-
-    def crash():
-        cluster.leader().kill()
-        cluster.start()
-
-    disturb(shop, crash, 2)
+    first = shop.start()
+    with shop.feeding():
+        shop.await_progress(first)
+        shop.await_progress(second := shop.start("shipping-2"))
+        for _ in range(size.kills):
+            cluster.leader().kill()
+            cluster.start()
+            shop.await_progress(first)
+            shop.kill(first)
+            shop.await_progress(first := shop.start())
+            shop.await_progress(second)
     shop.check_outputs(once=mode not in ("ordered", "fused"))
     assert any(node.metric("katomic_outbox_fused_commits_total") for node in cluster.nodes) == bool(fused)
 
 
-@mark.parametrize("worker", extended(*WORKERS))
-def test_the_same_holds_on_kafka(case, worker):
-    kafka = Kafka(case, 1, ["num.partitions=4", "auto.create.topics.enable=true"])
-    shop = Shop(case, worker, kafka.bootstrap)
-    kafka.start()
-
-    def crash():
-        kafka.script("kill")
-        kafka.start()
-
-    disturb(shop, crash, 1)
-    shop.check_outputs(once=worker != "plain")
+@mark.parametrize("broker", extended("katomic", "kafka"))
+@mark.parametrize("workers", [TRANSACTIONAL, ["plain"]], ids=["transactional", "plain"])
+def test_workers_share_a_group_through_kills_of_the_only_node_and_of_each_worker(case, broker, workers):
+    commands = {worker: program(worker) for worker in workers}
+    settings = ["num.partitions=4", "auto.create.topics.enable=true"]
+    cluster = (Kafka if broker == "kafka" else Cluster)(case, 1, settings)
+    shop = Shop(case, "python", cluster.bootstrap)
+    cluster.start()
+    running = {name: shop.start(name, command) for name, command in commands.items()}
+    with shop.feeding(every=0.05):
+        for process in running.values():
+            shop.await_progress(process)
+        if broker == "kafka":
+            cluster.script("kill")
+        else:
+            cluster.kill()
+        cluster.start()
+        for name, process in running.items():
+            shop.await_progress(process)
+            shop.kill(process)
+            shop.await_progress(shop.start(name, commands[name]))
+    shop.check_outputs(once="plain" not in workers)
 
 
 @mark.parametrize(

@@ -32,6 +32,7 @@ func main() {
 		kgo.KeepRetryableFetchErrors(), // Otherwise nothing reports a missing topic.
 		kgo.RequestRetries(1000),       // The client repeats a call after a retriable error.
 		kgo.RetryTimeout(5*time.Minute),
+		kgo.AlwaysRetryEOF(), // Otherwise a crash of the leader can look like a missing login, which is fatal.
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 	)
 	exitOn(err)

@@ -48,8 +48,16 @@ def offsets(orders: list[Message], plus: int = 0) -> list[TopicPartition]:
     return [TopicPartition(*partition, offset + plus) for partition, offset in last.items()]
 
 
+def report(error: KafkaError | None, output: Message) -> None:
+    if error is not None:
+        logging.warning("cannot write %s: %s", output.topic(), error)
+
+
 def main() -> None:
-    producer = Producer({**CLUSTER, "transactional.id": NAME, "partitioner": "murmur2_random"})
+    producer = Producer({
+        **CLUSTER, "transactional.id": NAME, "partitioner": "murmur2_random", "on_delivery": report,
+        "connections.max.idle.ms": 10_000,  # Ends a hang of librdkafka after a restart of Apache Kafka.
+    })
     retry(producer.init_transactions)  # Fences an earlier instance of this name, and ends its transaction.
     consumer = Consumer({
         **CLUSTER, "group.id": "shipping", "group.instance.id": NAME, "isolation.level": "read_committed",

@@ -23,10 +23,11 @@ fn work() -> Result<Infallible, Box<dyn Error>> {
     let name = env::var("WORKER_NAME").unwrap_or("shipping-1".into()); // Unique, and the same after a restart.
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", env::var("KATOMIC_BOOTSTRAP").unwrap_or("127.0.0.1:9092".into()));
+    config.set("connections.max.idle.ms", "10000"); // Ends a hang of librdkafka after a restart of Apache Kafka.
     let producer = config.clone().set("transactional.id", &name).set("partitioner", "murmur2_random").create()?;
     retry(|| FutureProducer::init_transactions(&producer, TIMEOUT))?; // Fences an earlier instance of this name.
     config.set("group.id", "shipping").set("group.instance.id", &name).set("isolation.level", "read_committed");
-    config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
+    config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest").remove("connections.max.idle.ms");
     let consumer: BaseConsumer = config.set("topic.metadata.refresh.interval.ms", "3000").create()?;
     consumer.subscribe(&["orders"])?; // If the topic is created later, the next refresh finds it.
     let mut failures = 0;
@@ -64,7 +65,7 @@ fn read(consumer: &BaseConsumer) -> KafkaResult<Option<Vec<BorrowedMessage<'_>>>
 }
 
 fn commit(batch: &[BorrowedMessage], consumer: &BaseConsumer, producer: &FutureProducer) -> Result<(), Box<dyn Error>> {
-    let mut sends = Vec::new();
+    let (mut sends, mut next) = (Vec::new(), TopicPartitionList::new());
     for order in batch {
         for (topic, prefix) in [("invoices", "invoice for "), ("shipments", "parcel for ")] {
             let value = [prefix.as_bytes(), order.payload().unwrap_or_default()].concat();
@@ -75,7 +76,6 @@ fn commit(batch: &[BorrowedMessage], consumer: &BaseConsumer, producer: &FutureP
     for send in sends {
         futures_executor::block_on(send)?.map_err(|(error, output)| format!("{}: {error}", output.topic()))?;
     }
-    let mut next = TopicPartitionList::new();
     for ((topic, partition), last) in offsets(batch.iter()) {
         next.add_partition_offset(topic, partition, Offset::Offset(last + 1))?;
     }
