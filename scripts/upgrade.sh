@@ -15,7 +15,9 @@
 # Schemas are written to `_schemas` as by an external registry below level 2, and then through the built-in one.
 # After each step, every upgraded node must serve every schema under its id.
 # Send order must be refused below level 2. From then on the group member's output has it, and each step repeats all
-# atomic writes so far, which their receipts must answer. The status page must show records only once a setting says so.
+# atomic writes so far, which their receipts must answer. The status page must not begin to show records without a setting.
+# From level 3 on, a queue's worker runs through all steps, and each step adds a partition. Every job must give one output
+# or one dead letter. A group without workers must get the added partitions' queues at level 4, and not before.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

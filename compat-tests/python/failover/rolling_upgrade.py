@@ -19,6 +19,7 @@ from confluent_kafka.cimpl import NewTopic
 from harness import Failure, until
 from harness.nodes import request
 from measure import TOPIC, at_work, cluster
+from queue_jobs import QUEUE_LEVEL, QueueJobs
 from schema_ids import SchemaIds
 from upgrade import compared
 
@@ -142,6 +143,8 @@ class Upgrade:
         self.schemas = SchemaIds(cluster("bootstrap"))
         self.has_http: dict[str, bool] = {}
         self.receipts = 0
+        self.showed_records = request(self.address(cluster("leader"), "ADMIN"), "GET /v1/overview/login")[0] == 200
+        self.queue: QueueJobs | None = None
 
     def address(self, node: str, port: str) -> str:
         ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
@@ -194,6 +197,10 @@ class Upgrade:
         self.try_send_order(level, step)
         if level >= HTTP_LEVEL:
             self.repeat_atomic_writes(with_http, step)
+        if level >= QUEUE_LEVEL:
+            proxies = [self.address(node, "HTTP") for node in NODES]
+            self.queue = self.queue or QueueJobs(self.new, cluster("bootstrap"), proxies)
+            self.queue.step(level)
         print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
 
     def repeat_atomic_writes(self, nodes: list[str], step: str) -> None:
@@ -221,6 +228,10 @@ class Upgrade:
         last = cluster("leader")
         first, second = (node for node in NODES if node != last)
         held = self.initial_level
+        if held >= QUEUE_LEVEL:
+            # The worker needs an HTTP listener while the first node restarts.
+            self.restart(second, self.old)
+            self.expect(held, "all nodes are old")
         self.restart(first, self.new)
         self.expect(held, "an old leader has a new follower")
         self.lead(first)
@@ -252,14 +263,17 @@ class Upgrade:
         self.expect(latest, "the leader is restarted")
         if latest > 0 and self.group_aborts() > aborts:
             fail("a planned restart of the upgraded cluster aborted a transaction of the group member")
+        if self.queue:
+            print(f"each of {self.queue.finish()} jobs has one output or one dead letter", flush=True)
         self.turn_records_on()
         print(f"every node has kept all {len(self.schemas.known)} schema ids", flush=True)
         return latest
 
     def turn_records_on(self) -> None:
-        """An upgraded node shows records only with the setting, also in a development mode."""
+        """An upgraded node shows records only with the setting, unless the old build showed them too."""
         path, body = f"/v1/overview/records?topic={STEPS}", '{"upsert": {"katomic.page.records": true}, "remove": []}'
-        if (statuses := {request(self.address(node, "ADMIN"), f"GET {path}")[0] for node in NODES}) != {403}:
+        statuses = {request(self.address(node, "ADMIN"), f"GET {path}")[0] for node in NODES}
+        if statuses != {200 if self.showed_records else 403}:
             fail(f"without the setting, the upgraded nodes answer a request for records with {statuses}")
         admin = self.address(cluster("leader"), "ADMIN")
         wait_for("records are turned on", lambda: request(admin, "PUT /v1/cluster_config", body)[0] == 200)
@@ -326,4 +340,7 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    try:
+        main()
+    except (AssertionError, Failure) as problem:
+        fail(str(problem))
