@@ -75,12 +75,15 @@ class Copiers:
         self.case, self.bootstrap = case, bootstrap
         create_topics(case, bootstrap, [NewTopic(name, PARTITIONS) for name in ("in", *names)])
         self.all = [Copier(case, bootstrap, it, [camel_id] if camel_id and it == "camel" else []) for it in names]
-        self.feed = Feed(case, RATE, TopicWriter(case, bootstrap).write, lambda: 1_000_000)
+        self.limit = 0
+        self.feed = Feed(case, RATE, TopicWriter(case, bootstrap).write, lambda: self.limit)
         self.consume()
 
     def consume(self, more: int = 20) -> None:
         """Waits until each group has committed the input so far, and so many further records."""
         count = self.feed.count + more
+        # The input goes on into the next step, but cannot run away from a slow framework.
+        self.limit = count + 8 * RATE
         for it in self.all:
             it.await_offsets(count)
 
