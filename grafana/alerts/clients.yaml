@@ -53,6 +53,17 @@ groups:
             Its producer is stuck or gone. It holds memory on the leader, and consumers of its send-order partitions wait for it.
             `kafka-transactions.sh list` and `describe` tell whose it is. It ends by itself at the producer's transaction.timeout.ms, or when a
             producer with the same transactional.id starts.
+      - alert: KatomicProducerStuck
+        # The node has already waited 10 s.
+        expr: katomic_txn_stuck_producers > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Producers at {{ $labels.instance }} that have not aborted a failed transaction: {{ $value }}"
+          description: >-
+            Their applications may be dropping records while their lag stays 0. `katomic txn list`, and that node's status page and log, name them.
+            Restart each, and check its output for lost records. Make it abort and repeat a failed transaction, or list its id in
+            katomic.txn.logged.id.prefixes. This alert also ends when an idle connection closes, which is no recovery.
       - alert: KatomicManyAbortedTransactions
         # Three quarters of the limit.
         expr: max by (job) (katomic_txn_aborted_rows) > 786432

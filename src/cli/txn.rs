@@ -3,15 +3,17 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{
-    DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId,
+    DescribeTransactionsRequest, EndTxnRequest, InitProducerIdRequest, ListTransactionsRequest, TransactionalId,
 };
 use serde_json::{Value, json};
 
 use super::Broker;
 use super::client::{Client, check, text};
 use super::output::{Output, end};
-use crate::types::records::aborted::LOGGED_REASON_TAG;
+use crate::types::records::aborted::{ABORT_NEXT_COMMIT_TAG, LOGGED_REASON_TAG, STUCK_PRODUCER_TAG};
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -25,7 +27,7 @@ pub struct TxnArgs {
 
 #[derive(Debug, Subcommand)]
 enum TxnCommand {
-    /// Lists the transactional ids.
+    /// Lists the transactional ids, and names the producers that are stuck after a failed commit.
     List {
         /// Only transactions that have been open for this many seconds.
         #[arg(long)]
@@ -40,6 +42,10 @@ enum TxnCommand {
     Abort {
         /// The transactional id.
         transactional_id: String,
+        /// Instead, give the id's next commit the abortable error, as a crash of the leader can, and fence nothing. An
+        /// application that does not repeat the transaction loses its records.
+        #[arg(long)]
+        next_commit: bool,
     },
 }
 
@@ -54,23 +60,51 @@ pub fn run(args: &TxnArgs) -> ExitCode {
                 vec![row],
             )
         }),
-        TxnCommand::Abort { transactional_id } => abort(at, transactional_id),
+        TxnCommand::Abort { transactional_id, next_commit: true } => abort_next_commit(at, transactional_id),
+        TxnCommand::Abort { transactional_id, next_commit: false } => abort(at, transactional_id),
     };
     end(result, args.broker.json)
 }
 
+/// Returns a request for all ids that also asks which producers are stuck.
+pub(super) fn list_request() -> ListTransactionsRequest {
+    ListTransactionsRequest::default().with_unknown_tagged_field(STUCK_PRODUCER_TAG, Default::default())
+}
+
+/// Returns the leader's description of a stuck producer, and the same in words.
+pub(super) fn stuck(state: &TransactionState) -> Option<(Value, String)> {
+    let stuck: Value = serde_json::from_slice(state.unknown_tagged_fields.get(&STUCK_PRODUCER_TAG)?).ok()?;
+    let (host, remedy) = (stuck["host"].as_str()?.trim_start_matches('/'), stuck["remedy"].as_str()?);
+    let problem = format!("its producer on {host} is stuck after a failed commit: {remedy}");
+    Some((stuck, problem))
+}
+
+fn row(state: &TransactionState) -> Value {
+    let mut row = json!({
+        "transactional_id": state.transactional_id.to_string(), "state": state.transaction_state.to_string(),
+        "producer": state.producer_id.0,
+    });
+    if let Some((stuck, problem)) = stuck(state) {
+        row["stuck"] = stuck;
+        row["problem"] = problem.into();
+    }
+    row
+}
+
 fn list(at: &str, open_for: Option<i64>) -> Result<Output, String> {
     let at_least_ms = open_for.map_or(-1, |seconds| seconds.saturating_mul(1000));
-    let mut request = ListTransactionsRequest::default().with_duration_filter(at_least_ms);
+    let mut request = list_request().with_duration_filter(at_least_ms);
     if open_for.is_some() {
         // Kafka's duration filter also matches ids without an open transaction.
         request.state_filters = vec![text("Ongoing")];
     }
     let response = Client::leader(at)?.request(&request, 1)?;
     check(response.error_code, None)?;
-    let row = |one: &kafka_protocol::messages::list_transactions_response::TransactionState| json!({ "transactional_id": one.transactional_id.to_string(), "state": one.transaction_state.to_string(), "producer": one.producer_id.0 });
     let mut rows: Vec<Value> = response.transaction_states.iter().map(row).collect();
     rows.sort_by(|one, other| one["transactional_id"].as_str().cmp(&other["transactional_id"].as_str()));
+    if rows.iter().any(|row| row.get("problem").is_some()) {
+        return Ok(Output::Rows(&["transactional_id", "state", "producer", "problem"], rows));
+    }
     Ok(Output::Rows(&["transactional_id", "state", "producer"], rows))
 }
 
@@ -104,4 +138,19 @@ fn abort(at: &str, id: &str) -> Result<Output, String> {
         .with_producer_epoch(-1);
     check(Client::leader(at)?.request(&request, 4)?.error_code, Some(id))?;
     Ok(Output::Done(format!("the open transaction of {id} is aborted, and its producer fenced")))
+}
+
+/// Sends an EndTxn without a producer, which changes nothing on a broker that does not know its tagged field.
+fn abort_next_commit(at: &str, id: &str) -> Result<Output, String> {
+    let request = EndTxnRequest::default()
+        .with_transactional_id(TransactionalId(text(id)))
+        .with_producer_id((-1).into())
+        .with_producer_epoch(-1)
+        .with_unknown_tagged_field(ABORT_NEXT_COMMIT_TAG, Default::default());
+    let code = Client::leader(at)?.request(&request, 3)?.error_code;
+    if code == ResponseError::InvalidProducerIdMapping.code() {
+        return Err("--next-commit needs a leader that runs Katomic 0.4.0 or later; nothing was changed".to_owned());
+    }
+    check(code, Some(id))?;
+    Ok(Output::Done(format!("the next commit of {id} gets the abortable error, unless the leader changes first")))
 }

@@ -19,7 +19,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 22] = [
+const LATER: [&str; 23] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -42,6 +42,7 @@ const LATER: [&str; 22] = [
     "katomic.registry.topic.protected",
     DEFAULT_TXN_ORDER,
     "katomic.page.records",
+    "katomic.txn.logged.id.prefixes",
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -135,6 +136,7 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
         let needed = match name {
+            "katomic.txn.logged.id.prefixes" => 4,
             "katomic.page.records" => 3,
             DEFAULT_TXN_ORDER => 2,
             _ => 1,

@@ -1,5 +1,6 @@
-//! What the sequencer reads for metrics and the server log, and what it reports about partitions.
+//! What the sequencer reads for metrics and the server log, and what it tells the leader between requests.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::groups::timers::ExpiredMember;
@@ -7,8 +8,9 @@ use super::outbox::OutboxStats;
 use super::transactions::aborts::AbortCause;
 use super::transactions::logged::LoggedReason;
 use super::transactions::placement::StagingStats;
-use super::{GroupCounts, Leader, LeaderStats};
-use crate::types::TopicPartition;
+use super::{GroupCounts, Leader, LeaderStats, Role};
+use crate::state::Machine;
+use crate::types::{Refusal, TopicPartition};
 
 impl Leader {
     /// Returns the metric values of every group that has members or a generation.
@@ -55,13 +57,14 @@ impl Leader {
         self.groups.take_expired_members()
     }
 
-    /// Says whether a partition has too many aborted transactions. Returns whether that is a change.
-    pub(crate) fn set_crowded(&mut self, of: TopicPartition, is_crowded: bool) -> bool {
-        self.transactions.set_crowded(of, is_crowded)
+    /// Returns the partitions that have too many aborted transactions, for the sequencer to update.
+    pub(crate) fn crowded(&mut self) -> &mut BTreeSet<TopicPartition> {
+        &mut self.transactions.crowded
     }
 
-    /// Says that no partition has.
-    pub(crate) fn clear_crowded(&mut self) {
-        self.transactions.clear_crowded();
+    /// Gives the next commit of this id in this term the abortable error.
+    pub(crate) fn abort_next_commit(&mut self, machine: &Machine, id: &str) -> Result<(), Refusal> {
+        let Role::Leading(_) = self.role else { return Err(Refusal::NotLeader) };
+        self.transactions.abort_next_commit(machine, id)
     }
 }

@@ -234,8 +234,13 @@ impl Leader {
     /// replicated state has others.
     pub(crate) fn follow_cluster(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         self.use_settings(self.node.settings.under(machine.configs(), &self.transactions.staging));
+        let logged = machine.configs().get("katomic.txn.logged.id.prefixes").map(prefixes);
+        let has_new_prefixes = self.transactions.set_cluster_prefixes(logged);
         let Role::Leading(term) = self.role else { return Vec::new() };
         let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        if has_new_prefixes {
+            self.stage_handler().log_listed(&mut cx);
+        }
         self.node.propose_defaults(&mut cx, &mut self.proposals);
         self.queues.follow_defaults(&mut cx, &mut self.proposals);
         cx.out
@@ -276,10 +281,12 @@ impl From<&Settings> for LeaderSettings {
     }
 }
 
+fn prefixes(list: &str) -> Vec<String> {
+    list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(Into::into).collect()
+}
+
 impl From<&Settings> for StagingSettings {
     fn from(settings: &Settings) -> Self {
-        let prefixes =
-            |list: &str| list.split(',').map(str::trim).filter(|it| !it.is_empty()).map(Into::into).collect();
         Self {
             auto: settings.txn_staging == "auto",
             logged_id_prefixes: prefixes(&settings.txn_logged_id_prefixes),

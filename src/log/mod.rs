@@ -65,6 +65,7 @@ pub(crate) use cluster::users::SECURITY_NEEDS_UPGRADE;
 pub use error::LogError;
 use fatal::Fatal;
 pub(crate) use handle::health::describe_metrics;
+pub(crate) use handle::stuck::{FailedCommit, StuckProducer};
 use metrics::LogMetrics;
 pub use options::LogOptions;
 use peers::Peers;
@@ -106,6 +107,8 @@ struct Node {
     retention_check_every: Duration,
     /// The WAL's counters at the last scrape.
     scraped: Mutex<WalStats>,
+    /// Locked before the state machine.
+    stuck: Mutex<handle::stuck::StuckProducers>,
 }
 
 /// Raft's runtime. Shuts down in the background, because an async task may drop the last handle of a log.
@@ -219,6 +222,7 @@ impl Log {
             membership,
             retention_check_every: options.retention_check_every,
             scraped: Mutex::default(),
+            stuck: Mutex::default(),
         })
     }
 

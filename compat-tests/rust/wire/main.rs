@@ -63,6 +63,7 @@ mod send_order;
 mod sessions;
 mod settings;
 mod stuck_offsets;
+mod stuck_producers;
 mod tiering;
 mod traces;
 mod transactions;

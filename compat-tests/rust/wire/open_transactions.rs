@@ -14,19 +14,19 @@ const POLICY_VIOLATION: i16 = 44;
 const TRANSACTION_ABORTABLE: i16 = 120;
 
 /// Sends the first record of a TV2 transaction.
-fn send(producer: &mut Producer, topic: &m::TopicName, value: &str) {
+pub fn send(producer: &mut Producer, topic: &m::TopicName, value: &str) {
     assert_eq!(producer.produce(topic, batch(producer.writer, 0, &[value]), 12).0, 0);
 }
 
 /// Commits a TV2 transaction and takes the next epoch.
-fn commit(producer: &mut Producer) {
+pub fn commit(producer: &mut Producer) {
     let end = producer.end(true, 5);
     assert_eq!(end.error_code, 0, "{:?}", producer.id);
     producer.writer = Writer { id: end.producer_id.0, epoch: end.producer_epoch, transactional: true };
 }
 
 /// Runs short transactions until one of them is a single entry.
-fn make_busy(broker: &Broker, producer: &mut Producer, topic: &m::TopicName) {
+pub fn make_busy(broker: &Broker, producer: &mut Producer, topic: &m::TopicName) {
     until("a transaction is one entry", || {
         let entries = || broker.metric("katomic_txn_raft_entries_total").unwrap();
         let before = entries();
@@ -38,7 +38,7 @@ fn make_busy(broker: &Broker, producer: &mut Producer, topic: &m::TopicName) {
     });
 }
 
-fn values(client: &mut Client, topic: &m::TopicName) -> Vec<String> {
+pub fn values(client: &mut Client, topic: &m::TopicName) -> Vec<String> {
     read_all(client, topic, 0).into_iter().map(|(_, value)| value).collect()
 }
 

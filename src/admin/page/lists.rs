@@ -1,5 +1,5 @@
-//! The lists of the front page: the largest topics, the groups with the most lag, the oldest open transactions and the
-//! heaviest writers.
+//! The lists of the front page: the largest topics, the groups with the most lag, the oldest open transactions, the
+//! stuck producers and the heaviest writers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -74,6 +74,9 @@ pub(super) async fn lists(state: AdminState, selection: Selection) -> Reply {
         let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), sharing, &selection);
         let mut body = json!({ "topics": topics, "groups": groups, "transactions": transactions });
         body["writers"] = writers(&modules.log, &selection);
+        if let Some(stuck) = stuck_producers(&modules.log, &selection) {
+            body["stuck_producers"] = stuck;
+        }
         if let Some(view) = &selection.registry {
             body["subjects"] = subjects::search(view, &selection.search);
         }
@@ -137,6 +140,21 @@ fn writers(log: &Log, selection: &Selection) -> Value {
             "bytes_per_second": writer.bytes_per_second, "queued_bytes": writer.queued_bytes,
         })
     })
+}
+
+/// Returns the producers that ignore the abortable error, if there are any.
+fn stuck_producers(log: &Log, selection: &Selection) -> Option<Value> {
+    let mut rows = log.stuck_producers();
+    rows.retain(|stuck| selection.search.matches(&stuck.commit.transactional_id));
+    if rows.is_empty() {
+        return None;
+    }
+    Some(list(rows, 0, |stuck| {
+        let mut row = stuck.to_json();
+        row["transactional_id"] = selection.name(&stuck.commit.transactional_id);
+        row["client_id"] = selection.name(&stuck.commit.client.client_id);
+        row
+    }))
 }
 
 /// Returns the open transactions, or null if this node is not the leader.

@@ -52,6 +52,8 @@ pub struct Api {
     pub(super) lockstep: Lockstep,
     /// Whether this connection's producer hangs before it sends its offsets.
     pub(super) stuck_offsets: StuckOffsets,
+    /// A weak reference to this shows whether the connection is still open.
+    pub(super) alive: Arc<()>,
     /// The share sessions that this connection has opened.
     pub(super) share_sessions: ShareSessions,
     /// Which topics and partitions the file system can hold.
@@ -84,6 +86,7 @@ impl Api {
             backlog: Backlog::default(),
             lockstep: Lockstep::default(),
             stuck_offsets: StuckOffsets::default(),
+            alive: Arc::default(),
             share_sessions: ShareSessions::default(),
             folders: Folders::default(),
             validates_compressed: true,
@@ -175,7 +178,7 @@ impl Api {
             link.set_relayed();
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
-        let share_sessions = ShareSessions::default();
-        Self { link, gaps, backlog, lockstep, stuck_offsets, share_sessions, login, throttle, ..self.clone() }
+        let (alive, share_sessions) = (Arc::default(), ShareSessions::default());
+        Self { link, gaps, backlog, lockstep, stuck_offsets, alive, share_sessions, login, throttle, ..self.clone() }
     }
 }

@@ -9,6 +9,8 @@
 //!   get OPERATION_NOT_ATTEMPTED.
 //! - TxnOffsetCommit v3 adds the group member (KIP-447). v5 implicitly adds the group to the transaction (KIP-890).
 //! - EndTxn v5 returns the producer id and epoch for the next transaction (KIP-890).
+//! - An EndTxn without a producer and with a tagged field orders the abort of the id's next commit. A broker that does
+//!   not know the field answers INVALID_PRODUCER_ID_MAPPING, and changes nothing.
 
 pub mod describe;
 
@@ -34,10 +36,13 @@ use tokio::sync::oneshot;
 use super::context::{TopicRef, answered, refused};
 use super::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::{
-    AddOffsetsToTxn, AddPartitionsToTxn, Caller, EndTxn, InitProducerId, MemberRef, Request, Response, TxnOffsetCommit,
+    AddOffsetsToTxn, AddPartitionsToTxn, Caller, Client, EndTxn, InitProducerId, MemberRef, Request, Response,
+    TxnOffsetCommit,
 };
+use crate::log::FailedCommit;
 use crate::state::Machine;
 use crate::state::command::OffsetWrite;
+use crate::types::records::aborted::ABORT_NEXT_COMMIT_TAG;
 use crate::types::{Offset, PartitionId, ProducerIdAndEpoch, Refusal, TopicPartition};
 
 fn arc(string: &str) -> Arc<str> {
@@ -240,6 +245,9 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
 /// If the request cannot be decoded.
 pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: EndTxnRequest = call.decode("EndTxn")?;
+    if request.producer_id.0 == -1 && request.unknown_tagged_fields.contains_key(&ABORT_NEXT_COMMIT_TAG) {
+        return Ok(abort_next_commit(&call, &request.transactional_id));
+    }
     call.api.stuck_offsets.went_on(request.producer_id.0);
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let end = EndTxn {
@@ -249,6 +257,11 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
         commit: request.committed,
     };
     let lockstep = call.api.lockstep.clone();
+    let (log, connection) = (call.api.log.clone(), Arc::downgrade(&call.api.alive));
+    let (transactional_id, producer) = (end.transactional_id.clone(), end.producer);
+    if !end.commit {
+        log.note_abort(&transactional_id, producer);
+    }
     Ok(call.answer(Request::EndTxn(end), move |response| {
         lockstep.committed(tokio::time::Instant::now());
         let answer = EndTxnResponse::default();
@@ -259,12 +272,25 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
             }
             Response::Ended(_) => answer,
             Response::Refused(refusal) => {
+                if refusal == Refusal::TransactionLost {
+                    let client = Client::of(&caller);
+                    log.note_failed_commit(FailedCommit { transactional_id, producer, client, connection });
+                }
                 answer.with_error_code(errors::code(refusal, ApiKey::EndTxn, version, &caller))
             }
             _ => return None,
         };
         Some(encode(&answer, version))
     }))
+}
+
+fn abort_next_commit(call: &Call<'_>, id: &str) -> Reply {
+    let code = match call.leadership_refusal().or_else(|| call.api.log.abort_next_commit(id).err()) {
+        None => 0,
+        Some(Refusal::InvalidProducerIdMapping) => errors::told(E::TransactionalIdNotFound, ApiKey::EndTxn),
+        Some(refusal) => errors::code(refusal, ApiKey::EndTxn, call.version, call.caller),
+    };
+    Reply::now(&EndTxnResponse::default().with_error_code(code), call.version)
 }
 
 /// Answers TxnOffsetCommit.

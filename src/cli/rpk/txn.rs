@@ -3,13 +3,15 @@
 use clap::Subcommand;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
 use kafka_protocol::messages::list_transactions_response::TransactionState;
-use kafka_protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListTransactionsRequest};
+use kafka_protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest};
 use serde_json::{Value, json};
 
 use super::group::coordinator;
 use super::print::{Format, check};
 use super::topic;
 use crate::cli::client::{Client, text, topic_name};
+use crate::cli::output::warn;
+use crate::cli::txn::{list_request, stuck};
 
 #[derive(Subcommand)]
 pub(super) enum Command {
@@ -43,8 +45,14 @@ pub(super) enum Command {
 }
 
 fn list(client: &mut Client) -> Result<Vec<TransactionState>, String> {
-    let mut response = client.request(&ListTransactionsRequest::default(), 0)?;
+    let mut response = client.request(&list_request(), 0)?;
     response.transaction_states.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
+    // Scripts read rpk's columns, so these go to standard error.
+    for state in &response.transaction_states {
+        if let Some((_, problem)) = stuck(state) {
+            warn(&format!("{:?}: {problem}", state.transactional_id.as_str()));
+        }
+    }
     check(response.error_code, None).map(|()| response.transaction_states)
 }
 

@@ -39,11 +39,13 @@ pub(crate) enum AbortCause {
     Denied,
     /// Its id is restartable, and an earlier leader may have acknowledged a part of it from memory.
     RestartableFenced,
+    /// An operator asked for it, to try the application.
+    Rehearsal,
 }
 
 impl AbortCause {
     /// Every cause, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::LeaderLost,
         Self::Inherited,
         Self::TimedOut,
@@ -57,6 +59,7 @@ impl AbortCause {
         Self::EntryLost,
         Self::Denied,
         Self::RestartableFenced,
+        Self::Rehearsal,
     ];
 
     /// Returns its name in logs and metrics.
@@ -75,6 +78,7 @@ impl AbortCause {
             Self::EntryLost => "entry_lost",
             Self::Denied => "access_denied",
             Self::RestartableFenced => "restartable_id_fenced",
+            Self::Rehearsal => "rehearsal",
         }
     }
 
@@ -94,6 +98,7 @@ impl AbortCause {
                 "the producer is fenced: make a new one and resume at the committed offsets, because its last commit \
                  may have succeeded; or take its id out of katomic.txn.restartable.id.prefixes"
             }
+            Self::Rehearsal => "run the transaction again; `katomic txn abort --next-commit` asked for this abort",
             Self::TooWide => "write to fewer partitions in one transaction",
             Self::MemberExpelled => "raise the consumer's session.timeout.ms or max.poll.interval.ms",
             Self::OffsetsRead => "set isolation.level=read_committed on the group's consumers",

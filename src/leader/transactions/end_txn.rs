@@ -61,6 +61,10 @@ impl TransactionHandler<'_> {
         if !self.transactions.is_in_time(id, txn_caller) {
             return cx.reply(token, Response::Close);
         }
+        let is_rehearsal = request.commit && self.transactions.rehearsals.contains(id);
+        if is_rehearsal && self.rehearse_abort(cx, id, (caller, token), request) {
+            return;
+        }
         let verdict = self.decide_end(cx, id, state, caller, request);
         self.transactions.entry(id).handled = Some(request.producer);
         match verdict {

@@ -19,6 +19,7 @@ mod principals;
 mod promotion;
 mod queries;
 pub(super) mod queue;
+mod rehearsal;
 pub(super) mod replicated;
 mod restartable;
 mod send_order;
@@ -147,9 +148,13 @@ pub(super) struct Transactions {
     last_number: u64,
     placement: Placement,
     handover: HandoverState,
+    /// The ids whose next commit gets the abortable error.
+    rehearsals: BTreeSet<Arc<str>>,
     pub staging: StagingSettings,
+    /// The cluster's `katomic.txn.logged.id.prefixes`, which replaces this node's.
+    cluster_prefixes: Option<Vec<String>>,
     /// The partitions that have too many aborted transactions, and so take new ones in commit order.
-    crowded: BTreeSet<TopicPartition>,
+    pub crowded: BTreeSet<TopicPartition>,
     aborts: Aborts,
     staging_stats: StagingStats,
 }
@@ -157,8 +162,8 @@ pub(super) struct Transactions {
 impl Transactions {
     /// Refuses the waiting requests, and drops all stages.
     pub fn end_term(&mut self, refuse: &mut impl FnMut(Token, Refusal)) {
-        let Self { by_id, staging, crowded, aborts, staging_stats, .. } = std::mem::take(self);
-        *self = Self { staging, crowded, aborts, staging_stats, ..Self::default() };
+        let Self { by_id, staging, cluster_prefixes, crowded, aborts, staging_stats, .. } = std::mem::take(self);
+        *self = Self { staging, cluster_prefixes, crowded, aborts, staging_stats, ..Self::default() };
         for transaction in by_id.into_values() {
             let acks = transaction.stage.into_iter().flat_map(|mut stage| stage.take_acks());
             acks.for_each(|(token, _)| refuse(token, Refusal::FateUnknown));
@@ -170,6 +175,7 @@ impl Transactions {
 
     /// Drops an id's state, unless it is in use or has queued requests.
     pub fn forget_if_idle(&mut self, id: &str) {
+        self.rehearsals.remove(id);
         if !self.is_in_use(id) && self.by_id.get(id).is_some_and(|transaction| transaction.queue.is_empty()) {
             self.by_id.remove(id);
         }

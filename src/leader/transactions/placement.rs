@@ -5,7 +5,8 @@
 //! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
 //! because each of its in-memory transactions writes a begin marker, unless its id is restartable (`restartable.rs`).
 //!
-//! A grant is revoked by InitProducerId, by a promotion, when its id is idle, and before a planned stop.
+//! A grant is revoked by InitProducerId, by a promotion, when its id is idle or becomes one that is always logged, and
+//! before a planned stop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -123,6 +124,15 @@ fn repeats_lost_transactions(caller: &Caller) -> bool {
     caller.is_librdkafka() || matches!(&*caller.software, "apache-kafka-java" | "kgo" | "sarama")
 }
 
+/// Returns whether a framework that cannot repeat a transaction has generated this id.
+///
+/// Camel joins the endpoint's id, which is `endpoint` and a counter, and the route's, which the user may choose.
+fn is_generated_id(id: &str) -> bool {
+    let counter = id.strip_prefix("endpoint").and_then(|rest| rest.split_once('-')).map(|(counter, _route)| counter);
+    counter.is_some_and(|counter| !counter.is_empty() && counter.bytes().all(|byte| byte.is_ascii_digit()))
+        || LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix))
+}
+
 impl StageHandler<'_> {
     /// Fixes the mode of a term that starts.
     pub fn start_placement(&mut self, cx: &mut EventContext<'_>) {
@@ -141,6 +151,17 @@ impl StageHandler<'_> {
         if cx.machine.transactions().staging_is_replicated() != replicated {
             self.proposals.propose(cx, Command::TxnStaging { replicated }, Purpose::Nothing);
         }
+    }
+
+    /// Follows a change of the logged prefixes: moves the open transactions of listed ids to the log, and revokes their
+    /// grants. An id with an entry in flight follows at its next timer or transaction.
+    pub fn log_listed(&mut self, cx: &mut EventContext<'_>) {
+        let listed = self.transactions.by_number.values().filter(|id| self.transactions.is_listed(id));
+        let listed: Vec<Arc<str>> = listed.cloned().collect();
+        for id in listed {
+            self.promote_if_capacity(cx, &id);
+        }
+        self.revoke_grants(cx);
     }
 
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
@@ -177,14 +198,16 @@ impl StageHandler<'_> {
         activity.is_busy(now_ms)
     }
 
-    /// Revokes the grants of idle ids, or of all ids before a planned stop.
+    /// Revokes the grants of idle and listed ids, or of all ids before a planned stop.
     ///
     /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
     /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
     pub(super) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
         let (now_ms, draining) = (cx.now.mono_ms, self.transactions.is_draining());
         let (mut ids, mut bytes) = (Vec::new(), 0);
-        self.transactions.placement.granted.retain(|id| {
+        let mut granted = std::mem::take(&mut self.transactions.placement.granted);
+        granted.retain(|id| {
+            let must_log = draining || self.transactions.is_listed(id);
             let Some(transaction) = self.transactions.by_id.get_mut(id) else { return false };
             if transaction.pending_end.is_some() {
                 return true;
@@ -193,7 +216,7 @@ impl StageHandler<'_> {
                 return false;
             }
             let activity = &mut transaction.activity;
-            let due = (draining || activity.is_idle(now_ms)) && now_ms >= activity.revoking_until_ms;
+            let due = (must_log || activity.is_idle(now_ms)) && now_ms >= activity.revoking_until_ms;
             if due && transaction.stage.is_none() && bytes < limits::EXPIRED_NAME_BYTES_MAX {
                 activity.reset();
                 activity.revoking_until_ms = now_ms + SWEEP_MS;
@@ -202,6 +225,7 @@ impl StageHandler<'_> {
             }
             true
         });
+        self.transactions.placement.granted = granted;
         if !ids.is_empty() {
             self.proposals.propose(cx, Command::RevokeGrants(ids), Purpose::Nothing);
         }
@@ -226,9 +250,9 @@ impl Transactions {
     pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
         let transactions = cx.machine.transactions();
         match self.mode(cx.machine) {
-            _ if self.is_draining() => false,
+            _ if self.is_draining() || self.is_listed(id) => false,
             Mode::Replicated => false,
-            Mode::Memory => !transactions.staging_is_replicated() && !self.is_listed(id),
+            Mode::Memory => !transactions.staging_is_replicated(),
             Mode::Auto => {
                 let busy = self.by_id.get(id).is_some_and(|txn| txn.activity.is_busy(cx.now.mono_ms));
                 busy && (tv1 || transactions.grant(id) == Some(cx.term))
@@ -243,7 +267,7 @@ impl Transactions {
             mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
             _ if self.is_listed(id) => LoggedReason::IdPrefix,
             Mode::Memory => return None,
-            _ if LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix)) => LoggedReason::IdPrefix,
+            _ if is_generated_id(id) => LoggedReason::IdPrefix,
             _ if is_framework() => LoggedReason::Framework,
             _ if !repeats_lost_transactions(caller) => LoggedReason::Client,
             _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
@@ -258,8 +282,14 @@ impl Transactions {
         self.by_id.get(id)?.activity.logged
     }
 
+    /// Sets the cluster's logged prefixes. Returns whether they have changed.
+    pub fn set_cluster_prefixes(&mut self, prefixes: Option<Vec<String>>) -> bool {
+        std::mem::replace(&mut self.cluster_prefixes, prefixes) != self.cluster_prefixes
+    }
+
     fn is_listed(&self, id: &str) -> bool {
-        self.staging.logged_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+        let prefixes = self.cluster_prefixes.as_ref().unwrap_or(&self.staging.logged_id_prefixes);
+        prefixes.iter().any(|prefix| id.starts_with(prefix))
     }
 
     /// Notes that a commit with a grant is proposed.

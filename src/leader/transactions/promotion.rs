@@ -63,7 +63,7 @@ impl StageHandler<'_> {
     }
 
     /// Promotes only while under half of the proposal limit is in use. No request waits for this, so it can be retried.
-    fn promote_if_capacity(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
+    pub(super) fn promote_if_capacity(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
         self.proposals.len() < limits::PROPOSALS_IN_FLIGHT_MAX / 2 && self.promote(cx, id)
     }
 

@@ -43,16 +43,6 @@ impl StageHandler<'_> {
 }
 
 impl Transactions {
-    /// Says whether a partition has too many aborted transactions. Returns whether that is a change.
-    pub fn set_crowded(&mut self, of: TopicPartition, is_crowded: bool) -> bool {
-        if is_crowded { self.crowded.insert(of) } else { self.crowded.remove(&of) }
-    }
-
-    /// Says that no partition has.
-    pub fn clear_crowded(&mut self) {
-        self.crowded.clear();
-    }
-
     /// Returns whether a transaction's first batch in this partition has send order.
     fn begins_in_send_order(&self, machine: &Machine, at: TopicPartition) -> bool {
         let Some(topic) = machine.topics().get(at.topic) else { return false };

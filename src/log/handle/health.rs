@@ -26,6 +26,11 @@ impl Log {
         self.node.sequencer.logged_reason(transactional_id)
     }
 
+    /// Gives the next commit of this id the abortable error.
+    pub(crate) fn abort_next_commit(&self, transactional_id: &str) -> Result<(), crate::types::Refusal> {
+        self.node.sequencer.abort_next_commit(transactional_id)
+    }
+
     /// Asks the selected members at once, and waits for each at most `within`. The result includes this node.
     pub(crate) async fn probe(&self, selected: impl Fn(u64) -> bool, within: Duration) -> (Reached, StoreReport) {
         probe::ask_members(&self.node.peers, self.disk_status(), selected, within).await
@@ -49,6 +54,7 @@ impl Log {
         let levels = self.feature_levels();
         gauge!("katomic_feature_level").set(levels.current.0);
         gauge!("katomic_feature_level_supported").set(levels.supported.0);
+        gauge!("katomic_txn_stuck_producers").set(self.stuck_producers().len() as f64);
         self.node.sequencer.publish_staging_metrics();
         LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
         gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);

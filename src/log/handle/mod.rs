@@ -3,6 +3,7 @@
 mod cluster;
 pub(super) mod health;
 mod storage;
+pub(super) mod stuck;
 mod wait;
 
 use std::io;

@@ -9,6 +9,7 @@ use crate::config::log_throttle::LogThrottle;
 use crate::leader::request::Request;
 use crate::leader::{AbortCause, Leader, LoggedReason};
 use crate::state::Machine;
+use crate::types::Refusal;
 
 /// Lines within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
 const LINES_PER_WINDOW: u32 = 200;
@@ -16,7 +17,7 @@ const WINDOW_MS: u64 = 10_000;
 
 /// The rate limit of one kind of log line.
 #[derive(Debug, Default)]
-pub(super) struct LogBudget {
+pub(in crate::log) struct LogBudget {
     window_ends_ms: u64,
     logged: u32,
     suppressed: u64,
@@ -63,18 +64,23 @@ impl AbortLog {
 }
 
 impl Sequencer {
+    /// Gives the next commit of this id the abortable error.
+    pub(in crate::log) fn abort_next_commit(&self, transactional_id: &str) -> Result<(), Refusal> {
+        self.state.lock().leader.abort_next_commit(&self.replica.read(), transactional_id)
+    }
+
     /// Tells the leader which partitions of a transactional Produce have too many aborted transactions for send order.
     pub(super) fn limit_aborted_rows(&self, leader: &mut Leader, machine: &Machine, request: &Request) {
         static CROWDED: LogThrottle = LogThrottle::new();
         let (Request::Produce(produce), segments) = (request, self.replica.segments()) else { return };
         if segments.aborted_rows() < ABORTED_ROWS_MAX {
-            return leader.clear_crowded();
+            return leader.crowded().clear();
         }
         for (of, _) in produce.batches.iter().filter(|_| produce.transactional_id.is_some()) {
             let rows = segments.aborted_rows_of(*of);
-            let is_crowded = rows > CROWDED_ABORTED_ROWS;
-            if leader.set_crowded(*of, is_crowded)
-                && is_crowded
+            if rows <= CROWDED_ABORTED_ROWS {
+                leader.crowded().remove(of);
+            } else if leader.crowded().insert(*of)
                 && let Some(left_out) = CROWDED.allow()
             {
                 tracing::warn!(
@@ -122,6 +128,10 @@ pub(crate) fn describe_metrics() {
     describe_gauge!(
         "katomic_txn_aborted_rows",
         "Aborted send-order transactions that this node lists, once for each partition; the limit is 1,048,576"
+    );
+    describe_gauge!(
+        "katomic_txn_stuck_producers",
+        "Connected producers that have neither aborted nor initialised for 10 s since the abortable error"
     );
     describe_counter!("katomic_txn_logged_commits_total", "Commits of transactions that were staged in the Raft log");
     describe_counter!("katomic_txn_logged_reasons_total", "Commits of logged transactions, by reason");

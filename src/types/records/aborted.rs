@@ -12,6 +12,10 @@ use crate::types::record_batch::HEADER_BYTES;
 pub(crate) const END_OF_RECORDS_TAG: i32 = 0x4b44;
 /// The tagged field by which DescribeTransactions asks why transactions are logged, and that carries each reason.
 pub(crate) const LOGGED_REASON_TAG: i32 = 0x4b46;
+/// The tagged field by which ListTransactions asks for stuck producers, and that describes each of them as JSON.
+pub(crate) const STUCK_PRODUCER_TAG: i32 = 0x4b60;
+/// The tagged field that turns an EndTxn without a producer into the order to abort the id's next commit.
+pub(crate) const ABORT_NEXT_COMMIT_TAG: i32 = 0x4b61;
 
 impl RecordBatch {
     /// Returns whether the batch is the marker of an aborted transaction.

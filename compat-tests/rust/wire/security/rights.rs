@@ -140,3 +140,23 @@ fn acl_audit_mode_logs_denials_without_enforcing_them() {
     assert!(node.metrics().contains(r#"katomic_acl_denials_total{resource="topic",operation="write"} 1"#));
     assert!(node.log().lines().any(|line| line.contains("access denied") && line.contains("enforced=false")));
 }
+
+#[test]
+fn a_rehearsal_needs_write_on_the_id_and_a_stuck_producer_is_listed_only_with_describe() {
+    let node = with_ann(&[]);
+    node.run(
+        "user create eve; user create joe; acl create --allow-principal joe --operation describe --transactional-id x",
+    );
+    let run = |user: &str, words: &str| node.command(words).env("KATOMIC_USER", user).run();
+    let mut ann = producer(&node, "ann", "x");
+    let denied = run("joe", "txn abort x --next-commit").failed().err;
+    assert!(denied.to_lowercase().contains("authoriz"), "{denied}");
+    crate::open_transactions::send(&mut ann, &name("open"), "a");
+    crate::open_transactions::commit(&mut ann);
+    run("ann", "txn abort x --next-commit").ok();
+    crate::open_transactions::send(&mut ann, &name("open"), "b");
+    assert_eq!(ann.end(true, 5).error_code, kafka_protocol::error::ResponseError::TransactionAbortable.code());
+    crate::harness::until("it is stuck", || node.log().contains("a producer is stuck"));
+    assert!(run("joe", "txn list").ok().contains("stuck"));
+    assert_eq!(run("eve", "txn list --json").ok().trim(), "[]");
+}

@@ -1,6 +1,18 @@
 // The overview, and the views of a topic, a group and a subject.
 
-const overview = ({ topics, groups, subjects, transactions, writers }) => [
+const stuckProducers = stuck => [
+  table('Stuck producers', stuck, [
+    ['transactional id', one => name(one.transactional_id), 'text'],
+    ['client id', one => name(one.client_id), 'text'],
+    ['host', one => one.host.replace(/^\//, '')],
+    ['commit failed', one => `${since(one.since_ms)} ago`, 'number'],
+  ], quiet('The first by name. Search to find others.')),
+  element('p', { className: 'bad' },
+    `These producers have not aborted a failed transaction, and may be dropping records. For each, ${stuck.rows[0].remedy}.`),
+];
+
+const overview = ({ topics, groups, subjects, transactions, writers, stuck_producers: stuck }) => [
+  stuck && stuckProducers(stuck),
   table('Topics', topics, [
     ['topic', one => topicLink(one.topic), 'text'],
     ['partitions', one => count(one.partitions), 'number'],

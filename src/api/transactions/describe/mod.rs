@@ -37,12 +37,13 @@ use crate::api::{Api, Call, Malformed, Reply, encode};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{Request, Response};
 use crate::leader::transactions::describe::{DescribedTransaction, ListedTransactions};
+use crate::log::StuckProducer;
 use crate::state::Machine;
 use crate::state::open::Open;
 use crate::state::producers::{PartitionProducer, Producers};
 use crate::state::transactions::Phase;
 use crate::types::pattern::{Alphabet, whole_match};
-use crate::types::records::aborted::LOGGED_REASON_TAG;
+use crate::types::records::aborted::{LOGGED_REASON_TAG, STUCK_PRODUCER_TAG};
 use crate::types::trees::CollectTree;
 use crate::types::{TopicId, TopicPartition};
 
@@ -78,17 +79,31 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&answer, version));
     }
     let receiver = call.submit(Request::ListTransactions);
+    let wants_stuck = request.unknown_tagged_fields.contains_key(&STUCK_PRODUCER_TAG);
+    let stuck = if wants_stuck { call.api.log.stuck_producers() } else { Vec::new() };
     Ok(Reply::later(async move {
         let listed = match receiver.await.ok()? {
             Response::Transactions(all) => {
                 // Use a blocking thread: there may be very many transactions, and the pattern is tried on each.
-                tokio::task::spawn_blocking(move || listed(&request, Some(&all), version)).await.ok()?
+                let list = move || with_stuck(listed(&request, Some(&all), version), &stuck);
+                tokio::task::spawn_blocking(list).await.ok()?
             }
             Response::Refused(_) => loading(),
             _ => return None,
         };
         Some(encode(&listed, version))
     }))
+}
+
+/// Describes each stuck producer in its own row, so that the ACLs hide both together. `stuck` is sorted.
+fn with_stuck(mut response: ListTransactionsResponse, stuck: &[StuckProducer]) -> ListTransactionsResponse {
+    for state in &mut response.transaction_states {
+        if let Ok(at) = stuck.binary_search_by(|it| (*it.commit.transactional_id).cmp(state.transactional_id.as_str()))
+        {
+            state.unknown_tagged_fields.insert(STUCK_PRODUCER_TAG, stuck[at].to_json().to_string().into());
+        }
+    }
+    response
 }
 
 /// Returns the response for any refusal. All of them are transient here, so clients should retry.

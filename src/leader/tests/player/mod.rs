@@ -23,7 +23,7 @@
 //! leave GROUP MEMBER
 //! beat GROUP EPOCH MEMBER [reads=a,b] [owned=a-0,a-1] [full=1]     ConsumerGroupHeartbeat; `full` sends all fields
 //! groups | describe GROUP … | deletegroups GROUP … | deleteoffsets GROUP a-0 …
-//! txns | txn ID …
+//! txns | txn ID … | rehearse ID
 //! create NAME PARTITIONS | delete NAME | trim a-0=OFFSET …
 //! flood N COMMAND         sends the request N times; all of them wait
 //! busy ID [v=3] [client=C] [as=A]     three short transactions of a client that may stage in memory
@@ -52,6 +52,7 @@
 //! ```text
 //! topic NAME PARTITIONS [SETTING=VALUE …] | alter NAME SETTING=VALUE|SETTING … | epoch_max N
 //! cluster SETTING=VALUE|SETTING …     changes cluster-wide settings
+//! follow                  the leader follows them
 //! clean a-0               checks retention and compaction, as if each record were a segment from the year 1970
 //! set NAME VALUE          a leader setting, such as `set fused 1` or `set flush_ms N`
 //! staging auto|memory|replicated      the staging mode from each node's next term on
@@ -199,6 +200,11 @@ impl Player {
             }
             "alter" => self.alter(words[0], &words[1..]),
             "cluster" => self.alter_cluster(&words),
+            "follow" => {
+                let actions = self.leader.follow_cluster(&self.machine, self.now);
+                return self.carry_out(actions);
+            }
+            "rehearse" => return format!("{:?}", self.leader.abort_next_commit(&self.machine, words[0])),
             "clean" => return self.clean(words[0]),
             "keys" => {
                 let (keys, early) = (self.machine.dedupe().len(), self.machine.dedupe().forgotten_early());
