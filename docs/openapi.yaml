@@ -44,8 +44,8 @@ paths:
         "408": {$ref: "#/components/responses/Refused"}
         "409":
           description: >-
-            A condition does not hold, or a record of `acks` is not open (CONDITION_FAILED); an epoch is old (STALE_EPOCH);
-            the group of an offset without `expected` has members; or a topic is a mirror.
+            A condition does not hold, or a record of `acks` is not open (CONDITION_FAILED); an epoch is old, or its
+            group is not atomic (STALE_EPOCH); the group of an offset without `expected` has members; or a topic is a mirror.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Conflict"}
@@ -86,7 +86,12 @@ paths:
           description: The group is a share group, or has settings.
           content:
             application/json:
-              schema: {type: object, required: [epoch], properties: {epoch: {type: string}}}
+              schema:
+                type: object
+                required: [epoch, atomic]
+                properties:
+                  epoch: {type: string}
+                  atomic: {type: boolean, description: "Whether the group takes `acks`. If it does not, do not poll it."}
         "400": {$ref: "#/components/responses/Refused"}
         "401": {$ref: "#/components/responses/Refused"}
         "403": {$ref: "#/components/responses/Refused"}

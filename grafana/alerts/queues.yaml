@@ -28,6 +28,18 @@ groups:
           description: >-
             Retention or DeleteRecords has passed them, and they get no dead letters. Raise the topic's retention, and add
             workers. Delete the group if it is no longer used.
+      - alert: KatomicQueueRecordsDropped
+        expr: >-
+          max by (job, group) (katomic_share_dropped_records_total)
+          - min by (job, group) (min_over_time(katomic_share_dropped_records_total[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.group }} dropped {{ $value }} records in the last hour, without dead letters"
+          description: >-
+            Workers have rejected them, or their last attempts have failed. The leader's log has their offsets, and they stay
+            in their topic until retention. Set errors.deadletterqueue.topic.name to keep such records, and
+            katomic.share.retry.backoff.ms to outlast an outage.
       - alert: KatomicQueueStuck
         expr: >-
           max by (job, group) (katomic_share_lag) > 0

@@ -261,6 +261,16 @@ tests:
       - expr: *firing
         eval_time: 10m
         exp_samples: [{labels: '{alertname="KatomicTransactionOpenLong",severity="warning"}', value: 1}]
+  - name: a producer ignores the abortable error, and is restarted
+    interval: 1m
+    input_series:
+      - {series: 'katomic_txn_stuck_producers{job="katomic",instance="a"}', values: '0 0 1 1 0'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="KatomicProducerStuck",instance="a",severity="critical"}', value: 1}]
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
   - name: aborted transactions approach their limit
     interval: 1m
     input_series:
@@ -605,6 +615,16 @@ tests:
       - expr: *jobs
         eval_time: 21m
         exp_samples: [{labels: '{alertname="KatomicQueueRecordsLost",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 85m, exp_samples: []}
+  - name: jobs that are dropped without dead letters alert for an hour
+    interval: 1m
+    input_series:
+      - {series: 'katomic_share_dropped_records_total{job="katomic",instance="a",group="g"}', values: '0x19 20x70'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 15m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 21m
+        exp_samples: [{labels: '{alertname="KatomicQueueRecordsDropped",job="katomic"}', value: 1}]
       - {expr: *jobs, eval_time: 85m, exp_samples: []}
   - name: each part of the memory of share groups has its own limit
     interval: 1m

@@ -42,7 +42,7 @@ async fn ask<R: Request>(
     }
 }
 
-/// Answers with the epoch that `acks` must name.
+/// Answers with the epoch that `acks` must name, and whether the group takes `acks` at all.
 pub(super) async fn epoch(api: &Api, session: &mut Session, encoded: &str) -> Result<Reply, Failure> {
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_of(encoded)?);
     if api.log.read(|machine| machine.feature_level()) < FeatureLevel::QUEUES {
@@ -56,7 +56,7 @@ pub(super) async fn epoch(api: &Api, session: &mut Session, encoded: &str) -> Re
     let details: GroupDetails = field.and_then(|json| serde_json::from_slice(json).ok()).ok_or_else(|| {
         Failure::of_kafka(E::GroupIdNotFound.code(), "there is no such group; give it katomic.share.acks=atomic first")
     })?;
-    Ok(reply::json(StatusCode::OK, &json!({ "epoch": details.epoch })))
+    Ok(reply::json(StatusCode::OK, &json!({ "epoch": details.epoch, "atomic": details.is_atomic })))
 }
 
 /// Answers with the offsets of all partitions whose topics the user may describe.

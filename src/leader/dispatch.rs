@@ -270,7 +270,10 @@ impl Leader {
                 && !self.queues.owns(cx.machine, id)
         };
         match request {
-            QueueRequest::Jobs(atomic, acks) => self.atomic_handler().atomic(cx, token, atomic, acks),
+            QueueRequest::Jobs(atomic, acks) => {
+                self.queues.recall_misdirected(cx, &mut self.proposals, &acks);
+                self.atomic_handler().atomic(cx, token, atomic, acks);
+            }
             QueueRequest::Group(id, ShareRequest::Heartbeat(_) | ShareRequest::Reset(_)) if is_of_consumers(&id) => {
                 cx.reply(token, Response::Refused(Refusal::GroupIdNotFound));
             }

@@ -130,7 +130,8 @@ pub fn letters_in(batch: &[u8]) -> Vec<BTreeMap<&str, &str>> {
     // Each text is short, so its length is one byte in zigzag encoding.
     let text = |at: usize| str::from_utf8(&batch[at..][..usize::from(batch[at - 1] / 2)]).expect("a header is text");
     let header = |at| (&text(at)[PREFIX.len()..], text(at + text(at).len() + 1));
-    let headers: Vec<_> = memchr::memmem::find_iter(batch, PREFIX).map(header).collect();
+    let headers: Vec<_> =
+        memchr::memmem::find_iter(batch, PREFIX).map(header).filter(|(name, _)| *name != "copy.missing").collect();
     assert_eq!(headers.len(), 6 * (&batch[57..]).get_u32() as usize, "each letter has six headers");
     headers.chunks(6).map(|six| six.iter().copied().collect()).collect()
 }

@@ -98,7 +98,7 @@ pub struct Machine {
     /// What feature level 3 adds to the link, and what outlasts it. State format 13 stores it.
     #[serde(skip)]
     pub(crate) moves: link::Moves,
-    /// Share groups, and the settings of groups. State format 13 stores them.
+    /// Share groups, and the settings of groups. State formats 13 and 14 store them.
     #[serde(skip)]
     pub(crate) share_groups: queues::ShareGroups,
 }
@@ -127,7 +127,12 @@ impl Machine {
             self.follow_in_archive(at, &mut effects);
         }
         if !(effects.trimmed.is_empty() && effects.deleted.is_empty()) {
-            self.follow_in_queues(at, &effects);
+            self.share_groups.follow_deletions(at, &effects);
+        }
+        if self.feature_level >= FeatureLevel::EARLY_QUEUES {
+            for topic in effects.created.iter().filter_map(|(id, ..)| self.topics.get(*id)) {
+                self.share_groups.follow_creation(topic, self.is_mirror(topic.id));
+            }
         }
         self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);
         (effects, outcome)
@@ -168,7 +173,11 @@ impl Machine {
                 self.follow_partitions(effects);
                 Outcome::Topics(results)
             }
-            Command::DeleteTopics(ids) => self.apply_delete_topics(ids, effects),
+            Command::DeleteTopics(ids) => {
+                let awaited = ids.iter().filter(|_| self.feature_level >= FeatureLevel::EARLY_QUEUES);
+                awaited.filter_map(|id| self.topics.get(*id)).for_each(|it| self.share_groups.await_again(at, it));
+                self.apply_delete_topics(ids, effects)
+            }
             Command::AlterConfigs(changes) => done(self.apply_alter_configs(changes, effects)),
             Command::Expire(expire) => done(self.apply_expire(expire)),
             Command::TrimPartitions(trims) => self.apply_trim(trims, effects),

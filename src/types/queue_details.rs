@@ -16,6 +16,8 @@ pub(crate) struct GroupDetails {
     pub is_atomic: bool,
     /// Why dead letters cannot be written.
     pub letters_wait: Option<String>,
+    /// Its compacted topics, which lose open records without counting them as lost.
+    pub compacted_topics: Vec<String>,
 }
 
 /// Counts of records.

@@ -24,14 +24,14 @@ EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 # This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
-# damage that lasts. promtool's tests alone show these.
-NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted",
+# stuck producer or damage that lasts. promtool's tests alone show these.
+NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
              "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused",
              "KatomicStoreMissingRecords", "KatomicLinkFallingBehind", "KatomicLinkOffsetsOld", "KatomicLinkStopped",
              "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged",
-             "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsLost", "KatomicQueueStuck"}
+             "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck"}
 
 began = time.monotonic()
 

@@ -2,6 +2,7 @@
 //!
 //! These tests start their own nodes, also if `BOOTSTRAP` is set. `KATOMIC_BIN` runs them against another build.
 
+mod careless;
 mod clients;
 mod files;
 mod histories;

@@ -28,6 +28,10 @@ pub(super) fn page(log: &Log, machine: &Machine) -> String {
         "katomic_share_lost_records_total",
         "Offsets that retention or DeleteRecords removed before a share group settled them",
     );
+    let mut dropped = Family::counter(
+        "katomic_share_dropped_records_total",
+        "Records that were rejected or failed their last attempt, and get no dead letter",
+    );
     for (id, group) in machine.share_groups().iter() {
         // One group at a time, because requests wait meanwhile.
         let Some(led) = log.read_queues(|queues, _| queues.describe(machine, id)) else { continue };
@@ -40,6 +44,7 @@ pub(super) fn page(log: &Log, machine: &Machine) -> String {
         letters.add(&labels, totals.letters as f64);
         failures.add(&labels, totals.failed as f64);
         lost.add(&labels, totals.lost as f64);
+        dropped.add(&labels, group.dropped() as f64);
         for (cause, count) in [
             ("accepted", totals.accepted),
             ("rejected", totals.rejected),
@@ -55,5 +60,5 @@ pub(super) fn page(log: &Log, machine: &Machine) -> String {
     );
     memory.add("part=\"state\"", machine.share_groups().bytes() as f64);
     memory.add("part=\"leader\"", log.read_queues(|queues, _| queues.bytes()) as f64);
-    family::page(&[lag, members, locked, backoff, owed, letters, settled, failures, lost, memory])
+    family::page(&[lag, members, locked, backoff, owed, letters, settled, failures, lost, dropped, memory])
 }

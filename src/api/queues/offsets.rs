@@ -91,14 +91,22 @@ impl Group<'_> {
         out.head.put_i16(code.unwrap_or(0));
         out.nullable(None);
         let letters_wait = self.led.and_then(|led| led.letters_wait).map(str::to_owned);
+        let compacted = topics.iter().filter(|(name, _)| {
+            self.machine.topics().named(name).is_some_and(|topic| topic.settings.compact) && self.sees(name)
+        });
         put_details(
             out,
             self.stored.zip(self.cluster_id).map(|(it, id)| GroupDetails {
                 epoch: it.epoch.text(id),
                 is_atomic: it.is_atomic(),
                 letters_wait,
+                compacted_topics: compacted.map(|(name, _)| (*name).to_owned()).collect(),
             }),
         );
+    }
+
+    fn sees(&self, topic: &str) -> bool {
+        self.access.is_none_or(|access| access.sees(Describe, (ResourceType::Topic, topic)))
     }
 
     /// Returns the visible topics that have queues.
@@ -106,8 +114,7 @@ impl Group<'_> {
         let queues: Vec<_> = self.stored.iter().flat_map(|group| group.queues.keys()).collect();
         let topics = queues.chunk_by(|one, next| one.topic == next.topic).filter_map(|of_topic| {
             let name = self.machine.topics().get(of_topic[0].topic)?.name.as_str();
-            let is_visible = self.access.is_none_or(|access| access.sees(Describe, (ResourceType::Topic, name)));
-            is_visible.then(|| (name, of_topic.iter().map(|of| of.partition).collect()))
+            self.sees(name).then(|| (name, of_topic.iter().map(|of| of.partition).collect()))
         });
         topics.collect()
     }

@@ -80,12 +80,17 @@ fn tagged<T: DeserializeOwned>(fields: &BTreeMap<i32, Bytes>) -> Option<T> {
     serde_json::from_slice(fields.get(&TAG)?).ok()
 }
 
-/// Returns a row for each partition that has a queue or is assigned. Warns if dead letters cannot be written.
+/// Returns a row for each partition that has a queue or is assigned. Warns of letters that wait, and of compaction.
 pub(in crate::cli) fn rows(client: &mut Client, group: &DescribedGroup) -> Result<Vec<Value>, String> {
     let id = group.group_id.as_str();
     let Queues { starts, counts, details } = queues(client, id)?;
     if let Some(why) = &details.letters_wait {
         warn(&format!("group {id} cannot write dead letters: {why}"));
+    }
+    for topic in &details.compacted_topics {
+        warn(&format!(
+            "topic {topic} is compacted: a job can be removed by a later one with its key before {id} runs it"
+        ));
     }
     let mut members: BTreeMap<(String, i32), usize> = BTreeMap::new();
     for topic in group.members.iter().flat_map(|member| &member.assignment.topic_partitions) {
@@ -103,7 +108,7 @@ pub(in crate::cli) fn rows(client: &mut Client, group: &DescribedGroup) -> Resul
                 "topic": place.0, "partition": place.1, "start": starts.get(place), "log_end": log_end,
                 "lag": counts.map(|it| it.lag), "locked": counts.map(|it| it.locked),
                 "backing_off": counts.map(|it| it.backing_off), "owed_letters": counts.map(|it| it.owed),
-                "members": members.get(place).unwrap_or(&0),
+                "members": members.get(place).unwrap_or(&0), "is_compacted": details.compacted_topics.contains(&place.0),
             }));
         }
     }

@@ -247,7 +247,7 @@ impl Settings {
             threads_realtime: false,
             proxy: false,
             fetch_lockstep: true,
-            feature_level_max: 3,
+            feature_level_max: 4,
             produce_validation: PRODUCE_VALIDATIONS[0],
             scrub_bytes_per_second: 8 * MIB,
             raft_heartbeat_interval_ms: 80,

@@ -5,17 +5,20 @@ use std::sync::Arc;
 
 use super::group::ShareHandler;
 use super::holds::Hold;
+use super::retries::Abandoned;
 use crate::leader::request::queues::{Ack, Acks};
 use crate::state::command::queue::{Mark, Marks};
 use crate::state::queues::Queue;
-use crate::types::offset_map::{Offsets, push_merged};
+use crate::types::offset_map::{Offsets, count, push_merged};
 use crate::types::{Refusal, TopicPartition};
 
 impl ShareHandler<'_, '_> {
     /// Renews locks, and adds all other acknowledgements to `all`, which the caller must write.
+    ///
+    /// A client that closes releases what it has fetched and never run. Those locks are left to the session's end.
     pub fn acknowledge(
         &mut self,
-        member: &Arc<str>,
+        (member, is_closing): (&Arc<str>, bool),
         of: TopicPartition,
         acks: &Acks,
         all: &mut Vec<(TopicPartition, Marks)>,
@@ -33,7 +36,8 @@ impl ShareHandler<'_, '_> {
                         self.lock(of, open, member);
                         continue;
                     }
-                    Ack::Reject => Mark::Rejected(attempt),
+                    Ack::Reject => Mark::Rejected(self.delivery_count(of, attempt)),
+                    Ack::Release if is_closing => continue,
                     Ack::Release => self.failure(of, attempt),
                     // Clients accept by polling again, whether or not the job's outputs were stored.
                     Ack::Accept | Ack::Gap if self.settings.is_atomic => self.failure(of, attempt),
@@ -68,18 +72,38 @@ impl ShareHandler<'_, '_> {
         Err(if is_beyond { Refusal::InvalidRequest } else { Refusal::InvalidRecordState })
     }
 
-    /// Counts a failure for records whose locks have ended without an acknowledgement.
-    pub fn fail(&mut self, of: TopicPartition, locked: Vec<Offsets>, all: &mut Vec<(TopicPartition, Marks)>) {
-        let Some(queue) = self.queue(of) else { return };
-        let mut marks = Marks::new();
-        for (failed, attempt) in locked.into_iter().flat_map(|offsets| queue.attempts(offsets)) {
-            push_merged(&mut marks, failed, self.failure(of, attempt));
+    /// Counts a failure for a member's records whose locks end without its verdict. They are sorted.
+    pub fn abandon(
+        &mut self,
+        (member, is_closing): (&str, bool),
+        locked: &[(TopicPartition, Offsets)],
+        all: &mut Vec<(TopicPartition, Marks)>,
+    ) -> Abandoned {
+        let records: u64 = locked.iter().map(|(_, offsets)| count(offsets)).sum();
+        let abandoned = if records > 1 { Abandoned::WithOthers } else { Abandoned::Alone };
+        let may_not_have_run =
+            is_closing || self.group.sessions.get(member).is_some_and(|it| it.portion.was_fetched_ahead);
+        for of_queue in locked.chunk_by(|one, next| one.0 == next.0) {
+            let (of, mut marks) = (of_queue[0].0, Marks::new());
+            let Some(queue) = self.queue(of) else { continue };
+            for (failed, attempt) in of_queue.iter().flat_map(|(_, offsets)| queue.attempts(offsets.clone())) {
+                let is_spared = may_not_have_run && self.may_repeat(of, attempt);
+                let mark = if is_spared { Mark::Failed(attempt) } else { self.failure(of, attempt) };
+                if mark == Mark::Failed(attempt) {
+                    self.holds(of).abandoned.set(failed.clone(), abandoned);
+                }
+                push_merged(&mut marks, failed, mark);
+            }
+            self.add_marks(of, marks, all);
         }
-        self.add_marks(of, marks, all);
+        abandoned
     }
 
     fn failure(&self, of: TopicPartition, attempt: u16) -> Mark {
-        if self.is_last_attempt(of, attempt) { Mark::Exhausted(attempt) } else { Mark::Failed(attempt) }
+        match self.is_last_attempt(of, attempt) {
+            true => Mark::Exhausted(self.delivery_count(of, attempt)),
+            false => Mark::Failed(attempt),
+        }
     }
 
     /// Adds marks to those of the next entry. Until its result, their records are neither locked nor available.

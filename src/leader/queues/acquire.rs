@@ -3,6 +3,7 @@
 use super::claims::Fetching;
 use super::group::ShareHandler;
 use super::holds::Claim;
+use super::retries::Delivery;
 use crate::leader::request::Token;
 use crate::leader::request::queues::{Acquire, Acquired, Run, Step};
 use crate::state::command::queue::{Mark, Marks};
@@ -16,8 +17,8 @@ const REST_MS: u64 = 50;
 #[derive(Default)]
 struct Taken {
     records: u64,
-    /// A last attempt is delivered alone, so that a record that kills its worker takes no other with it.
-    last_attempt: Option<(TopicPartition, i64)>,
+    /// The first record decides it for all.
+    delivery: Option<Delivery>,
 }
 
 impl ShareHandler<'_, '_> {
@@ -34,7 +35,7 @@ impl ShareHandler<'_, '_> {
             self.wake_at(until_ms);
         }
         let may_wait = self.now_ms < fetching.deadline_ms && !has_failed;
-        if is_short && may_wait {
+        if is_short && may_wait && !fetching.is_apart {
             fetching.resumes_ms = Some(fetching.deadline_ms.min(self.now_ms + REST_MS));
         }
         if fetching.resumes_ms.is_some()
@@ -69,13 +70,17 @@ impl ShareHandler<'_, '_> {
                 self.available(*of, run.offsets.clone())
                     .for_each(|(free, _)| push_merged(&mut skipped, free, Mark::Skipped));
             }
+            skipped.iter().for_each(|(offsets, _)| self.holds(*of).remove(offsets.clone()));
             self.add_marks(*of, skipped, &mut marks);
         }
         self.write_marks(marks);
-        if let Some(session) = self.group.sessions.get_mut(&fetching.member) {
-            // Every partition must get to be first, which a last attempt and an oversized batch need.
+        taken.delivery.into_iter().for_each(|delivery| self.note_delivery(&fetching.member, delivery, &all));
+        // Every partition must get to be first, which a retry and an oversized batch need. But portions go on, or
+        // each would wait for a full fetch of every other partition.
+        if taken.delivery != Some(Delivery::InPortions)
+            && let Some(session) = self.group.sessions.get_mut(&fetching.member)
+        {
             session.served_last = read.first().map(|(of, _)| *of).or(session.served_last);
-            session.last_attempt = taken.last_attempt.or(session.last_attempt);
         }
         all
     }
@@ -87,23 +92,17 @@ impl ShareHandler<'_, '_> {
             room = room.min(wanted.records_max - taken.records);
         }
         for run in runs.iter().filter(|run| run.has_records) {
-            if taken.records >= wanted.records_max || taken.last_attempt.is_some() {
+            if taken.records >= wanted.records_max {
                 break;
             }
-            for (free, attempt) in self.available(of, run.offsets.clone()) {
-                match self.is_last_attempt(of, attempt) {
-                    _ if room == 0 => return acquired,
-                    true if taken.records > 0 => return acquired,
-                    true => {
-                        taken.last_attempt = Some((of, free.start));
-                        return vec![(free.start..free.start + 1, attempt)];
-                    }
-                    false => {
-                        let records = count(&free).min(room);
-                        (room, taken.records) = (room - records, taken.records + records);
-                        push_merged(&mut acquired, free.start..free.start + records as i64, attempt);
-                    }
+            for (free, attempt, delivery) in self.deliverable(of, run.offsets.clone()) {
+                let left = self.records_max(&fetching.member, delivery).saturating_sub(taken.records);
+                let records = count(&free).min(room).min(left);
+                if records == 0 || *taken.delivery.get_or_insert(delivery) != delivery {
+                    return acquired;
                 }
+                (room, taken.records) = (room - records, taken.records + records);
+                push_merged(&mut acquired, free.start..free.start + records as i64, self.delivery_count(of, attempt));
             }
         }
         acquired

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::group::ShareHandler;
 use super::holds::{Claim, HOLDS_BYTES};
+use super::retries::Delivery;
 use super::{BYTES_MAX, Drain};
 use crate::leader::request::queues::{Claims, QueueResponse, SessionStatus, ShareFetch, Step};
 use crate::leader::request::{Response, Token};
@@ -37,6 +38,8 @@ pub(super) struct Fetching {
     pub claimed: Vec<TopicPartition>,
     /// The isolation level of its claims.
     pub reads_committed: bool,
+    /// Its claims are retries that go out apart, so no wait would bring it more bytes.
+    pub is_apart: bool,
 }
 
 impl Fetching {
@@ -58,6 +61,7 @@ impl Fetching {
             resumes_ms: None,
             claimed,
             reads_committed: false,
+            is_apart: false,
         }
     }
 
@@ -76,8 +80,12 @@ impl ShareHandler<'_, '_> {
         if self.group.sessions.get(&fetching.member).is_none_or(|session| session.fetch != Some(id)) {
             return self.answer(&mut fetching, Step::Done(Vec::new()));
         }
-        if self.shared.drain != Drain::No || self.has_last_attempt(&fetching.member) {
+        if self.shared.drain != Drain::No {
             fetching.deadline_ms = fetching.deadline_ms.min(self.now_ms + SHORT_WAIT_MS);
+        } else if self.is_busy(&fetching.member) {
+            // The wait grows with the time that the portion has taken, so it costs a quick worker little.
+            let took_ms = self.now_ms - self.group.sessions[&fetching.member].portion.delivered_ms;
+            fetching.deadline_ms = fetching.deadline_ms.min(self.now_ms + (took_ms / 2).min(SHORT_WAIT_MS));
         }
         for of_topic in fetching.wanted.partitions.chunk_by(|one, next| one.topic == next.topic) {
             match self.cx.machine.topics().get(of_topic[0].topic) {
@@ -145,7 +153,7 @@ impl ShareHandler<'_, '_> {
     pub fn offer(&mut self, of: TopicPartition) {
         self.prune(of);
         let mut from = 0;
-        while !self.group.fetches.is_empty() && self.spans(of, 1).is_some() {
+        while !self.group.fetches.is_empty() && self.spans(of, "", 1).is_some() {
             let mut waiting = self.group.fetches.range(from..).filter(|(_, fetching)| fetching.may_claim());
             let Some((&id, _)) = waiting.find(|(_, it)| it.wanted.partitions.binary_search(&of).is_ok()) else {
                 return;
@@ -164,29 +172,24 @@ impl ShareHandler<'_, '_> {
         self.group.resets == 0 && self.shared.drain == Drain::No
     }
 
-    /// Returns whether a member has a lock on a last attempt. It gets nothing else meanwhile, so that the death of a
-    /// client that fetches ahead is blamed on the right record.
-    pub fn has_last_attempt(&self, member: &str) -> bool {
-        let last = self.group.sessions.get(member).and_then(|session| session.last_attempt);
-        last.and_then(|(of, at)| self.group.queues.get(&of)?.held.get(at)).is_some_and(|hold| hold.is_lock_of(member))
-    }
-
     /// Claims queues for a waiting fetch until they have enough records. Its partitions take turns to be first.
     fn claim(&mut self, id: u64) {
         let Some(Fetching { member, wanted, .. }) = self.group.fetches.get(&id).filter(|it| it.may_claim()) else {
             return;
         };
-        if self.has_last_attempt(member) {
+        if self.is_busy(member) {
             return;
         }
         let served_last = self.group.sessions.get(member).and_then(|session| session.served_last);
         let (served, next) =
             wanted.partitions.split_at(wanted.partitions.partition_point(|of| Some(*of) <= served_last));
-        let (mut spans, mut left) = (Vec::new(), wanted.records_max);
+        let (mut spans, mut left, mut kind) = (Vec::new(), wanted.records_max, None);
         for of in next.iter().chain(served) {
-            if let Some((found, records)) = self.spans(*of, left) {
+            if let Some((found, records, delivery)) = self.spans(*of, member, left)
+                && *kind.get_or_insert(delivery) == delivery
+            {
                 spans.push((*of, found));
-                left -= records;
+                left = left.min(self.records_max(member, delivery)) - records;
             }
             if left == 0 || spans.len() == CLAIMS_MAX {
                 break;
@@ -198,14 +201,16 @@ impl ShareHandler<'_, '_> {
         let mut fetching = self.group.fetches.remove(&id).expect("it was just found");
         let (until_ms, reads_committed) = (self.now_ms + CLAIM_MS, self.settings.reads_committed);
         (fetching.claimed, fetching.reads_committed) = (spans.iter().map(|(of, _)| *of).collect(), reads_committed);
+        fetching.is_apart = kind != Some(Delivery::Together);
         fetching.claimed.iter().for_each(|of| self.holds(*of).claim = Some(Claim { fetch: Some(id), until_ms }));
         self.wake_at(until_ms);
         self.answer(&mut fetching, Step::Read(Claims { fetch: id, reads_committed, spans }));
         self.group.fetches.insert(id, fetching);
     }
 
-    /// Returns what to read for the lowest available offsets of a queue that can be claimed, and how many they are.
-    fn spans(&self, of: TopicPartition, records_max: u64) -> Option<(Vec<Offsets>, u64)> {
+    /// Returns what to read for the lowest available offsets of a queue that can be claimed, how many they are, and
+    /// how they are delivered.
+    fn spans(&self, of: TopicPartition, member: &str, records_max: u64) -> Option<(Vec<Offsets>, u64, Delivery)> {
         let is_free = self
             .group
             .queues
@@ -214,18 +219,20 @@ impl ShareHandler<'_, '_> {
         let end = self.readable_end(of).filter(|_| is_free && self.hands_out())?;
         let wanted = Some(records_max.min(self.room(of))).filter(|wanted| *wanted > 0)?;
         let (mut spans, mut found) = (Vec::<Offsets>::new(), 0);
-        for (free, attempt) in self.available(of, 0..end) {
-            let is_last = self.is_last_attempt(of, attempt);
-            let taken = if is_last { 1 } else { count(&free).min(wanted - found) };
+        let mut deliverable = self.deliverable(of, 0..end).peekable();
+        let kind = deliverable.peek()?.2;
+        let wanted = wanted.min(self.records_max(member, kind));
+        for (free, ..) in deliverable.take_while(|(.., delivery)| *delivery == kind) {
+            let taken = count(&free).min(wanted - found);
             match spans.last_mut().filter(|last| free.start - last.end <= SPAN_GAP_MAX) {
                 Some(last) => last.end = free.start + taken as i64,
                 None => spans.push(free.start..free.start + taken as i64),
             }
             found += taken;
-            if is_last || found == wanted || spans.len() == SPANS_MAX {
+            if found == wanted || spans.len() == SPANS_MAX {
                 break;
             }
         }
-        (found > 0).then_some((spans, found))
+        Some((spans, found, kind))
     }
 }

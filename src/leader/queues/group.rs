@@ -26,7 +26,7 @@ pub(super) struct Group {
     pub sessions: BTreeMap<Arc<str>, Session>,
     /// The fetches that wait or read, in arrival order.
     pub fetches: BTreeMap<u64, Fetching>,
-    /// The queues with a claim, or with open records that are not available.
+    /// The queues with a claim, or with open records that are abandoned or not available.
     pub queues: BTreeMap<TopicPartition, Holds>,
     /// The topics that list this group in [`Shared::readers`].
     pub topics: BTreeSet<TopicId>,
@@ -88,6 +88,11 @@ impl<'a, 'm> ShareHandler<'a, 'm> {
         self.group.queues.entry(of).or_default()
     }
 
+    pub fn holds_of(&self, of: TopicPartition) -> &Holds {
+        static NOTHING: std::sync::LazyLock<Holds> = std::sync::LazyLock::new(Holds::default);
+        self.group.queues.get(&of).unwrap_or(&NOTHING)
+    }
+
     /// Returns the offset below which the group may read.
     pub fn readable_end(&self, of: TopicPartition) -> Option<i64> {
         let machine = self.cx.machine;
@@ -99,9 +104,11 @@ impl<'a, 'm> ShareHandler<'a, 'm> {
 
     /// Returns whether a delivery with this number is a record's last. An atomic group drops no job without a letter.
     pub fn is_last_attempt(&self, of: TopicPartition, attempt: u16) -> bool {
-        let known = || self.stored.zip(self.cx.machine.topics().get(of.topic));
-        attempt >= self.settings.deliveries_max
-            && (!self.settings.is_atomic || known().is_some_and(|(group, topic)| group.has_letters_for(topic)))
+        attempt >= self.settings.deliveries_max && (!self.settings.is_atomic || self.has_letters(of))
+    }
+
+    pub fn has_letters(&self, of: TopicPartition) -> bool {
+        self.stored.zip(self.cx.machine.topics().get(of.topic)).is_some_and(|(it, topic)| it.has_letters_for(topic))
     }
 
     /// Makes the group's timers run at this time, or earlier.

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use super::group::ShareHandler;
+use super::retries::Abandoned;
 use crate::leader::earliest;
 use crate::leader::request::queues::HoldCounts;
 use crate::types::TopicPartition;
-use crate::types::offset_map::{OffsetMap, Offsets, RANGE_BYTES, count};
+use crate::types::offset_map::{ALL_OFFSETS, OffsetMap, Offsets, RANGE_BYTES, count};
 
 /// About the memory of a queue's holds with the first node of their tree.
 pub(super) const HOLDS_BYTES: usize = 768;
-/// The longest back-off.
-const BACKOFF_MS_MAX: u64 = 300_000;
+/// The wait of records that were taken back from a worker whose writes cannot succeed.
+const RECALLED_MS: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
@@ -50,6 +51,8 @@ pub(super) struct Claim {
 #[derive(Debug, Default)]
 pub(super) struct Holds {
     pub held: OffsetMap<Hold>,
+    /// The records whose last lock ended without a verdict, until they are locked again.
+    pub abandoned: OffsetMap<Abandoned>,
     pub claim: Option<Claim>,
     /// No hold ends earlier.
     pub wake_ms: Option<u64>,
@@ -69,7 +72,13 @@ impl Holds {
     }
 
     pub fn bytes(&self) -> usize {
-        HOLDS_BYTES + RANGE_BYTES * self.held.range_count()
+        HOLDS_BYTES + RANGE_BYTES * (self.held.range_count() + self.abandoned.range_count())
+    }
+
+    /// Forgets records that are settled or deleted.
+    pub fn remove(&mut self, offsets: Offsets) {
+        self.abandoned.remove(offsets.clone());
+        self.held.remove(offsets);
     }
 
     /// Returns the parts of a range whose holds are of some kind.
@@ -87,22 +96,39 @@ impl ShareHandler<'_, '_> {
     }
 
     pub fn lock(&mut self, of: TopicPartition, offsets: Offsets, member: &Arc<str>) {
+        self.holds(of).abandoned.remove(offsets.clone());
         self.hold(of, offsets, Hold::Locked { member: member.clone(), until_ms: self.now_ms + self.settings.lock_ms });
     }
 
-    /// Holds back those records of a range that have failed, for a time that doubles with each failure.
+    /// Returns the records that a member has locked.
+    pub fn locks_of(&self, member: &str) -> Vec<(TopicPartition, Offsets)> {
+        let found =
+            self.group.queues.iter().map(|(of, holds)| (*of, holds.find(ALL_OFFSETS, |it| it.is_lock_of(member))));
+        found.flat_map(|(of, locked)| locked.into_iter().map(move |offsets| (of, offsets))).collect()
+    }
+
+    /// Ends all locks of the member that holds a record, without counting a failure.
+    pub fn recall(&mut self, of: TopicPartition, offset: i64) {
+        let Some(Hold::Locked { member, .. }) = self.holds_of(of).held.get(offset) else { return };
+        for (of, offsets) in self.locks_of(member) {
+            self.hold(of, offsets, Hold::BackingOff { until_ms: self.now_ms + RECALLED_MS });
+        }
+    }
+
+    /// Holds back those records of a range that have failed.
     pub fn back_off(&mut self, of: TopicPartition, offsets: Offsets) {
-        let Some(queue) = self.queue(of).filter(|_| self.settings.backoff_ms > 0) else { return };
+        let Some(queue) = self.queue(of) else { return };
         for (failed, attempt) in queue.attempts(offsets).filter(|(_, attempt)| *attempt > 1) {
-            let wait_ms = self.settings.backoff_ms.saturating_mul(2u64.saturating_pow(u32::from(attempt - 2)));
-            self.hold(of, failed, Hold::BackingOff { until_ms: self.now_ms + wait_ms.min(BACKOFF_MS_MAX) });
+            let abandoned = self.holds_of(of).abandoned.get(failed.start).copied();
+            if let wait_ms @ 1.. = self.backoff_ms(attempt, abandoned) {
+                self.hold(of, failed, Hold::BackingOff { until_ms: self.now_ms + wait_ms });
+            }
         }
     }
 
     /// Returns the parts of a range that a fetch may lock, each with the number of that delivery.
     pub fn available(&self, of: TopicPartition, offsets: Offsets) -> impl Iterator<Item = (Offsets, u16)> {
-        static NOTHING: std::sync::LazyLock<Holds> = std::sync::LazyLock::new(Holds::default);
-        let held = &self.group.queues.get(&of).unwrap_or(&NOTHING).held;
+        let held = &self.holds_of(of).held;
         self.queue(of).into_iter().flat_map(move |queue| {
             queue.open(offsets.clone()).flat_map(|open| held.gaps(open)).flat_map(|free| queue.attempts(free))
         })
@@ -118,8 +144,8 @@ impl ShareHandler<'_, '_> {
     pub fn prune(&mut self, of: TopicPartition) {
         let start = self.queue(of).map_or(i64::MAX, |queue| queue.start);
         let Some(holds) = self.group.queues.get_mut(&of) else { return };
-        holds.held.remove(0..start);
-        if holds.held.count() == 0 && holds.claim.is_none() {
+        holds.remove(0..start);
+        if holds.held.count() == 0 && holds.abandoned.count() == 0 && holds.claim.is_none() {
             self.group.queues.remove(&of);
         }
     }

@@ -1,11 +1,16 @@
 //! ShareGroupHeartbeat. One node leads every partition, so each member gets all partitions of its topics.
 
+use std::sync::Arc;
+
 use super::group::ShareHandler;
 use super::writes::Then;
+use crate::config::limits::TOPIC_NAME_BYTES_MAX;
 use crate::leader::request::consumer_group::{JOINS, LEAVES};
 use crate::leader::request::queues::{Assignment, MemberStatus, QueueResponse, ShareHeartbeat, ShareMember};
 use crate::leader::request::{Caller, Response, Token};
+use crate::state::command::FeatureLevel;
 use crate::state::command::queue::ShareChange;
+use crate::state::queues::AWAITED_MAX;
 use crate::types::{PartitionId, Refusal};
 
 /// About the memory of a member, and of each of its topics, apart from their texts.
@@ -31,16 +36,30 @@ impl ShareHandler<'_, '_> {
             self.cx.reply(token, Response::Queue(QueueResponse::Member(status)));
             return Ok(());
         }
-        let bytes = self.admit(caller, &beat)?;
+        let (bytes, member) = (self.admit(caller, &beat)?, beat.member.clone());
         let response = Response::Queue(QueueResponse::Member(self.update_member(caller, beat, bytes)));
+        let missing = self.topics_to_await(&member);
         // A deletion in flight precedes this entry.
-        if self.stored.is_none() || self.group.resets > 0 {
+        if self.stored.is_none() || self.group.resets > 0 || !missing.is_empty() {
             self.group.creations += 1;
-            self.write(ShareChange::Create, Then::Reply(token, response));
+            let change = if missing.is_empty() { ShareChange::Create } else { ShareChange::Await(missing) };
+            self.write(change, Then::Reply(token, response));
         } else {
             self.cx.reply(token, response);
         }
         Ok(())
+    }
+
+    /// Returns a member's topics that do not exist, and that the group does not await yet.
+    fn topics_to_await(&self, member: &str) -> Vec<Arc<str>> {
+        let machine = self.cx.machine;
+        if machine.feature_level() < FeatureLevel::EARLY_QUEUES || machine.share_groups().is_full() {
+            return Vec::new();
+        }
+        let names = self.group.members[member].shown.topics.iter().filter(|name| name.len() <= TOPIC_NAME_BYTES_MAX);
+        let missing = names.filter(|name| machine.topics().named(name).is_none()).take(AWAITED_MAX);
+        let stored = self.stored.filter(|_| self.group.resets == 0);
+        missing.filter(|name| !stored.is_some_and(|group| group.awaits(name))).cloned().collect()
     }
 
     /// Checks a heartbeat, and returns the memory that its member takes afterwards.

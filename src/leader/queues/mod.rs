@@ -8,7 +8,7 @@
 //! 3. **Acquire** (`acquire`). The fetch locks what is still available, and offsets without records are settled.
 //!
 //! This file routes events to a [`ShareHandler`] for one group. `members` and `sessions` handle requests, `acks` ends
-//! locks, `writes` follows entries, and `timers` runs a group's deadlines.
+//! locks, `retries` keeps failed records apart, `writes` follows entries, and `timers` runs a group's deadlines.
 
 mod acks;
 mod acquire;
@@ -17,6 +17,7 @@ mod claims;
 mod group;
 mod holds;
 mod members;
+mod retries;
 mod sessions;
 mod timers;
 mod writes;
@@ -176,9 +177,20 @@ impl Queues {
         for of_queue in acks.chunk_by(|one, next| (&one.group, one.of) == (&next.group, next.of)) {
             let JobAck { group, of, .. } = &of_queue[0];
             self.with(cx, proposals, group, |it| {
-                of_queue.iter().for_each(|ack| it.holds(*of).held.remove(ack.offset..ack.offset + 1));
+                of_queue.iter().for_each(|ack| it.holds(*of).remove(ack.offset..ack.offset + 1));
                 it.offer(*of);
             });
+        }
+    }
+
+    /// Takes back all records of the workers that post `acks` for a group that is not atomic. The write will be
+    /// refused, and their next poll would accept the jobs without any output.
+    pub(super) fn recall_misdirected(&mut self, cx: &mut EventContext<'_>, proposals: &mut Proposals, acks: &[JobAck]) {
+        for of_group in acks.chunk_by(|one, next| one.group == next.group) {
+            let id = &of_group[0].group;
+            if cx.machine.share_groups().get(id).is_some_and(|group| !group.is_atomic()) {
+                self.with(cx, proposals, id, |it| of_group.iter().for_each(|ack| it.recall(ack.of, ack.offset)));
+            }
         }
     }
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use super::Drain;
 use super::claims::Fetching;
 use super::group::{Group, ShareHandler};
+use super::retries::Portion;
 use super::writes::Then;
 use crate::leader::request::Token;
 use crate::leader::request::queues::{CLOSES, OPENS, SessionRequest, ShareFetch, Step};
 use crate::state::command::queue::{Marks, ShareChange};
-use crate::types::offset_map::{ALL_OFFSETS, count};
 use crate::types::settings::group::OffsetReset;
 use crate::types::{ConnectionId, Refusal, TopicPartition};
 
@@ -34,8 +34,9 @@ pub(super) struct Session {
     pub fetch: Option<u64>,
     /// Its next fetch begins behind this partition.
     pub served_last: Option<TopicPartition>,
-    /// The record that it was most recently given a last attempt of.
-    pub last_attempt: Option<(TopicPartition, i64)>,
+    pub portion: Portion,
+    /// Until then, or until it acknowledges, it is taken to work on a batch whose locks have expired.
+    pub overdue_until_ms: u64,
     pub bytes: usize,
 }
 
@@ -43,10 +44,10 @@ impl ShareHandler<'_, '_> {
     pub fn session(&mut self, connection: ConnectionId, token: Token, request: SessionRequest) -> Result<(), Refusal> {
         self.continue_session(connection, token, &request)?;
         let SessionRequest { member, epoch, acks, fetch } = request;
-        let mut marks = Vec::new();
-        let acks: Vec<_> = acks.iter().map(|(of, acks)| self.acknowledge(&member, *of, acks, &mut marks)).collect();
+        let (mut marks, sender) = (Vec::new(), (&member, epoch == CLOSES));
+        let acks: Vec<_> = acks.iter().map(|(of, acks)| self.acknowledge(sender, *of, acks, &mut marks)).collect();
         if epoch == CLOSES {
-            marks.extend(self.close_session(&member));
+            marks.extend(self.close_session(&member, true));
         }
         let fetch = fetch.filter(|fetch| epoch != CLOSES && fetch.records_max > 0);
         let opened = fetch.as_ref().map(|fetch| self.missing_queues(fetch)).unwrap_or_default();
@@ -70,7 +71,7 @@ impl ShareHandler<'_, '_> {
         token: Token,
         request: &SessionRequest,
     ) -> Result<(), Refusal> {
-        let SessionRequest { member, epoch, fetch, .. } = request;
+        let SessionRequest { member, epoch, fetch, acks } = request;
         let known = self.group.sessions.get(member);
         match (*epoch, known) {
             (OPENS, _) if fetch.is_none() => return Err(Refusal::InvalidShareSessionEpoch),
@@ -97,6 +98,9 @@ impl ShareHandler<'_, '_> {
         if *epoch == OPENS {
             has_rejoined = std::mem::replace(&mut session.precedes_member, !is_member) && is_member;
             (session.member, session.connection) = (member.clone(), connection);
+        }
+        if *epoch == OPENS || !acks.is_empty() {
+            session.overdue_until_ms = 0;
         }
         (session.next_epoch, session.idle_from_ms, session.bytes) =
             (epoch.checked_add(1).unwrap_or(1), idle_from_ms, bytes);
@@ -132,43 +136,32 @@ impl ShareHandler<'_, '_> {
     pub fn end_sessions(&mut self, is_over: impl Fn(&Group, &Session) -> bool) {
         let over = self.group.sessions.values().filter(|session| is_over(self.group, session));
         for member in over.map(|session| session.member.clone()).collect::<Vec<_>>() {
-            let marks = self.close_session(&member);
+            let marks = self.close_session(&member, false);
             self.write_marks(marks);
         }
     }
 
-    /// Removes a session, and returns the failures of the records that it had locked.
-    fn close_session(&mut self, member: &Arc<str>) -> Vec<(TopicPartition, Marks)> {
-        let has_last_attempt = self.has_last_attempt(member);
-        let Some(session) = self.group.sessions.remove(member) else { return Vec::new() };
-        self.shared.sessions -= 1;
+    /// Removes a session, and returns the failures of the records that it had locked. `is_closing` says that its
+    /// client has asked for that.
+    fn close_session(&mut self, member: &Arc<str>, is_closing: bool) -> Vec<(TopicPartition, Marks)> {
+        let Some(session) = self.group.sessions.get(member) else { return Vec::new() };
         session.fetch.into_iter().for_each(|fetch| self.end_fetch(fetch));
-        self.recount();
         // A node that stops closes its connections.
         if self.shared.drain != Drain::No {
             self.unlock(member);
         }
-        // A last attempt that was fetched ahead may not have run: an earlier record can have killed the worker.
-        let locks = self.group.queues.values().flat_map(|holds| holds.find(ALL_OFFSETS, |it| it.is_lock_of(member)));
-        let is_in_doubt = has_last_attempt && locks.map(|offsets| count(&offsets)).sum::<u64>() > 1;
-        if let Some((of, offset)) = session.last_attempt.filter(|_| is_in_doubt) {
-            self.holds(of).held.remove(offset..offset + 1);
-            self.offer(of);
-        }
         let mut marks = Vec::new();
-        for of in self.group.queues.keys().copied().collect::<Vec<_>>() {
-            let locked = self.holds(of).find(ALL_OFFSETS, |hold| hold.is_lock_of(member));
-            self.fail(of, locked, &mut marks);
-        }
+        self.abandon((member, is_closing), &self.locks_of(member), &mut marks);
+        self.group.sessions.remove(member);
+        self.shared.sessions -= 1;
+        self.recount();
         marks
     }
 
     /// Ends a member's locks for a reason that is no fault of the records.
     fn unlock(&mut self, member: &str) {
-        for of in self.group.queues.keys().copied().collect::<Vec<_>>() {
-            let locked = self.holds(of).find(ALL_OFFSETS, |hold| hold.is_lock_of(member));
-            locked.into_iter().for_each(|offsets| self.holds(of).held.remove(offsets));
-            self.offer(of);
-        }
+        let locked = self.locks_of(member);
+        locked.iter().for_each(|(of, offsets)| self.holds(*of).held.remove(offsets.clone()));
+        locked.chunk_by(|one, next| one.0 == next.0).for_each(|of_queue| self.offer(of_queue[0].0));
     }
 }

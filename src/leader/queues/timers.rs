@@ -3,8 +3,11 @@
 //! A group has one timer, which only moves to an earlier time between its runs. So a request that ends a lock or a wait
 //! does no work for it.
 
+use std::collections::BTreeMap;
+
 use super::group::ShareHandler;
 use super::holds::{Hold, Holds};
+use super::retries::Abandoned;
 use crate::leader::earliest;
 use crate::types::offset_map::ALL_OFFSETS;
 
@@ -38,7 +41,7 @@ impl ShareHandler<'_, '_> {
     }
 
     fn expire_holds(&mut self) {
-        let (now_ms, mut marks) = (self.now_ms, Vec::new());
+        let (now_ms, mut marks, mut expired) = (self.now_ms, Vec::new(), BTreeMap::<_, Vec<_>>::new());
         let due = self.group.queues.iter().filter(|(_, holds)| due_ms(holds).is_some_and(|at_ms| at_ms <= now_ms));
         let due: Vec<_> = due.map(|(of, _)| *of).collect();
         for of in &due {
@@ -50,9 +53,18 @@ impl ShareHandler<'_, '_> {
                 holds.held.remove(rested);
             }
             holds.wake_ms = holds.held.iter().filter_map(|(_, it)| it.until_ms()).filter(|at_ms| *at_ms > now_ms).min();
-            let expired =
-                holds.find(ALL_OFFSETS, |it| matches!(it, Hold::Locked { until_ms, .. } if *until_ms <= now_ms));
-            self.fail(*of, expired, &mut marks);
+            for (offsets, hold) in holds.held.iter() {
+                if let Hold::Locked { member, until_ms } = hold
+                    && *until_ms <= now_ms
+                {
+                    expired.entry(member.clone()).or_default().push((*of, offsets));
+                }
+            }
+        }
+        for (member, locked) in expired {
+            if self.abandon((&member, false), &locked, &mut marks) == Abandoned::WithOthers {
+                self.note_overdue(&member);
+            }
         }
         self.write_marks(marks);
         due.into_iter().for_each(|of| self.offer(of));

@@ -124,7 +124,7 @@ impl ShareHandler<'_, '_> {
     /// Ends what was held for an entry. The state shows whether it was applied.
     fn follow(&mut self, change: ShareChange) {
         match change {
-            ShareChange::Create => self.group.creations -= 1,
+            ShareChange::Create | ShareChange::Await(_) => self.group.creations -= 1,
             ShareChange::Update { opened, marks } => {
                 for (of, marks) in &marks {
                     for (offsets, _) in marks {

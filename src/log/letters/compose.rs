@@ -36,10 +36,23 @@ const HEADERS: [&str; 6] = [
 const REJECTED: &str = "Offset rejected by client.";
 const EXHAUSTED: &str = "Offset delivery count exceeded the threshold.";
 
+/// The header that says why a letter lacks the copy that its group asks for, and its values.
+const COPY_MISSING: &str = "__dlq.errors.copy.missing";
+const DELETED: &str = "The record was deleted.";
+const TOO_LARGE: &str = "The record is too large for the dead-letter topic.";
+const UNREADABLE: &str = "The record is too large to decompress, or damaged.";
+/// Precedes the name of the header by which the record's topic deduplicates. Under its own name, the id would make that
+/// topic drop a replay of the letter.
+const ORIGINAL: &str = "__dlq.original.";
+
+/// A record to copy, or why there is none.
+type Original<'a> = Result<Content<'a>, &'static str>;
+
 /// The first debts of a queue, and all else that their letters need of the state.
 pub(super) struct Order {
     group: Arc<str>,
     topic: String,
+    dedupe_header: Option<String>,
     of: TopicPartition,
     to: TopicPartition,
     debts: Vec<(i64, Debt)>,
@@ -66,9 +79,11 @@ impl Order {
         let group = machine.share_groups().get(id)?;
         let (target, queue) = (machine.letter_target(group, prefix).ok()?, group.queue(of)?);
         let debts = queue.owed.iter().flat_map(|(offsets, debt)| offsets.map(|offset| (offset, *debt)));
+        let source = machine.topics().get(of.topic)?;
         Some(Self {
             group: id.clone(),
-            topic: machine.topics().get(of.topic)?.name.clone(),
+            topic: source.name.clone(),
+            dedupe_header: source.settings.dedupe_header.as_deref().map(str::to_owned),
             of,
             to: TopicPartition { topic: target.id, partition: of.partition % target.partitions.len() as PartitionId },
             debts: Some(debts.take(LETTERS_MAX).collect::<Vec<_>>()).filter(|debts| !debts.is_empty())?,
@@ -89,15 +104,14 @@ impl Order {
                 Err(error) => return Err(error),
             };
             let bytes_max = self.bytes_max.max(UNPACKED_BYTES_MAX);
-            // A record that cannot be decompressed counts as too large.
-            let _ = read_from(("", 0), stored, &mut AbortedFilter::default(), &mut offset, bytes_max, |record| {
+            let read = read_from(("", 0), stored, &mut AbortedFilter::default(), &mut offset, bytes_max, |record| {
                 if self.next_offset(&draft) == Some(record.offset) {
-                    self.add(&mut draft, Some(record.content));
+                    self.add(&mut draft, Ok(record.content));
                 }
                 self.next_offset(&draft).is_some_and(|next| next > record.offset)
             });
             if draft.count == count && !draft.is_full {
-                self.add(&mut draft, None);
+                self.add(&mut draft, Err(if read.is_ok() { DELETED } else { UNREADABLE }));
             }
         }
         let batch = draft.builder.finish(Origin { codec: self.codec, ..Origin::anonymous(now_ms) });
@@ -133,13 +147,13 @@ impl Order {
     }
 
     /// Adds the next letter, unless it must begin another batch.
-    fn add(&self, draft: &mut Draft, original: Option<Content<'_>>) {
+    fn add(&self, draft: &mut Draft, original: Original<'_>) {
         let encoded_headers = &self.headers(self.debts[draft.count], original);
         let (key, value) = original.map(|it| (it.key, it.value)).unwrap_or_default();
         let letter = Content { key, value, encoded_headers };
         let bytes = letter.size_bytes() + RECORD_OVERHEAD_BYTES;
-        if original.is_some() && HEADER_BYTES + bytes > self.bytes_max {
-            self.add(draft, None);
+        if original.is_ok() && HEADER_BYTES + bytes > self.bytes_max {
+            self.add(draft, Err(TOO_LARGE));
         } else if draft.count > 0 && draft.builder.size_bytes() + bytes > self.bytes_max.min(BATCH_BYTES) {
             draft.is_full = true;
         } else {
@@ -149,21 +163,27 @@ impl Order {
     }
 
     /// Encodes the record's own headers, and then the letter's. Those of an earlier letter are replaced.
-    fn headers(&self, (offset, debt): (i64, Debt), original: Option<Content<'_>>) -> Vec<u8> {
+    fn headers(&self, (offset, debt): (i64, Debt), original: Original<'_>) -> Vec<u8> {
         let [partition, offset, deliveries] =
             [self.of.partition.into(), offset, debt.deliveries.into()].map(|it| it.to_string());
         let message = if debt.is_rejected { REJECTED } else { EXHAUSTED };
         let values: [&str; 6] = [&self.topic, &partition, &offset, &self.group, &deliveries, message];
-        let is_kept = |name: &[u8]| !HEADERS.iter().any(|known| known.as_bytes() == name);
+        let is_kept = |name: &[u8]| !HEADERS.iter().chain([&COPY_MISSING]).any(|known| known.as_bytes() == name);
         let own = || original.iter().flat_map(Content::headers).filter(|(name, _)| is_kept(name));
-        let mut out = Vec::new();
-        put_signed(&mut out, (own().count() + HEADERS.len()) as i64);
+        let (mut out, missing) = (Vec::new(), original.err().filter(|_| self.copies));
+        put_signed(&mut out, (own().count() + HEADERS.len() + usize::from(missing.is_some())) as i64);
         let mut put = |name: &[u8], value: Option<&[u8]>| {
             put_sized(&mut out, Some(name));
             put_sized(&mut out, value);
         };
-        own().for_each(|(name, value)| put(name, value));
+        for (name, value) in own() {
+            match self.dedupe_header.as_ref().filter(|id| id.as_bytes() == name) {
+                Some(id) => put(format!("{ORIGINAL}{id}").as_bytes(), value),
+                None => put(name, value),
+            }
+        }
         HEADERS.iter().zip(values).for_each(|(name, value)| put(name.as_bytes(), Some(value.as_bytes())));
+        missing.into_iter().for_each(|why| put(COPY_MISSING.as_bytes(), Some(why.as_bytes())));
         out
     }
 }

@@ -3,6 +3,7 @@
 //! Apply takes a letter only while it is owed, so any step may be repeated, also by the next leader.
 
 mod compose;
+mod losses;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,8 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 const QUEUES_AT_ONCE: usize = 4;
 /// How often a letter that waits is logged.
 const WARN_EVERY: Duration = Duration::from_secs(30);
+/// How often the records that get no letter are logged.
+const REPORT_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 struct Writer {
@@ -36,11 +39,20 @@ pub(super) async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>) {
     let writer = Writer { replica, sequencer };
     let (mut download, mut has_written): (Option<JoinHandle<()>>, _) = (None, false);
     let mut warn_from = tokio::time::Instant::now();
+    let (mut report_from, mut reported) = (warn_from, writer.replica.read().share_groups().clone());
     loop {
         if !std::mem::take(&mut has_written) {
             tokio::time::sleep(POLL_EVERY).await;
         }
-        if writer.sequencer.serving().is_none() || writer.replica.read().share_groups().owing().next().is_none() {
+        let is_leader = writer.sequencer.serving().is_some();
+        if !is_leader || report_from <= tokio::time::Instant::now() {
+            let before = std::mem::replace(&mut reported, writer.replica.read().share_groups().clone());
+            if is_leader {
+                losses::report(&before, &reported);
+            }
+            report_from = tokio::time::Instant::now() + REPORT_EVERY;
+        }
+        if !is_leader || writer.replica.read().share_groups().owing().next().is_none() {
             continue;
         }
         let (owing, waiting) = writer.owing();

@@ -1,4 +1,4 @@
-//! Logs topic changes and expired group members at a bounded rate, and notices changes of retention settings.
+//! Logs topic changes, expired group members and dropped jobs at a bounded rate, and notices changes of retention.
 //!
 //! Only the leader logs them, so each event has one line in the whole cluster and none during a replay.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Sequencer;
 use super::aborts::LogBudget;
+use super::dropped::Dropped;
 use crate::leader::groups::timers::ExpiredMember;
 use crate::leader::{LeaderSettings, Ticket};
 use crate::log::sequencer::in_flight::ProposalResult;
@@ -20,6 +21,7 @@ enum Pending {
     /// Topic names, which are gone from the state after the deletion.
     Delete(Vec<String>),
     Retention,
+    Drop(Vec<Dropped>),
 }
 
 /// The leader's log of events.
@@ -29,6 +31,7 @@ pub(super) struct EventLog {
     pending: BTreeMap<Ticket, Pending>,
     topics: LogBudget,
     members: LogBudget,
+    drops: LogBudget,
     /// A retention setting changed since the last [`Sequencer::take_retention_change`].
     retention_changed: bool,
 }
@@ -48,6 +51,10 @@ impl EventLog {
             Command::AlterConfigs(changes) if changes.iter().any(|change| is_retention(&change.name)) => {
                 Pending::Retention
             }
+            Command::Queue(change) => match Dropped::by(change, machine) {
+                dropped if dropped.is_empty() => return,
+                dropped => Pending::Drop(dropped),
+            },
             _ => return,
         };
         self.pending.insert(ticket, pending);
@@ -71,6 +78,9 @@ impl EventLog {
                 }
             }
             (Some(Pending::Retention), ProposalResult::Applied(..)) => self.retention_changed = true,
+            (Some(Pending::Drop(dropped)), ProposalResult::Applied(..)) => {
+                dropped.iter().filter(|_| self.drops.admits(now_ms)).for_each(Dropped::log);
+            }
             _ => {}
         }
     }
@@ -87,6 +97,9 @@ impl EventLog {
         }
         if let Some(suppressed) = self.members.take_suppressed(now_ms) {
             tracing::info!(suppressed, "more group members expired");
+        }
+        if let Some(suppressed) = self.drops.take_suppressed(now_ms) {
+            tracing::warn!(suppressed, "share groups dropped more ranges of records");
         }
         for ExpiredMember { group, member_id, cause } in expired {
             if self.members.admits(now_ms) {

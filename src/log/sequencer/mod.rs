@@ -35,6 +35,7 @@ mod admission;
 mod cluster_settings;
 mod deadlines;
 mod disk_space;
+mod dropped;
 mod events;
 mod features;
 mod group;

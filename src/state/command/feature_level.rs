@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Command;
 use super::link::LinkChange;
+use super::queue::{QueueChange, ShareChange};
 
 /// A set of entry kinds and apply rules. Each level includes the levels below it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -34,8 +35,10 @@ impl FeatureLevel {
     pub(crate) const DECLARED: Self = Self(3);
     /// Share groups, and the settings of one group.
     pub(crate) const QUEUES: Self = Self(3);
+    /// Queues that begin with their partitions, and the topics that share groups await.
+    pub(crate) const EARLY_QUEUES: Self = Self(4);
     /// The highest level that this build reads.
-    pub const LATEST: Self = Self::MOVES;
+    pub const LATEST: Self = Self::EARLY_QUEUES;
 }
 
 impl From<u16> for FeatureLevel {
@@ -95,6 +98,7 @@ impl Command {
             Command::Link(LinkChange::Of(LinkChange::RESTORE, _)) => FeatureLevel::MOVES,
             Command::Link(_) => FeatureLevel::LINK,
             Command::LinkUpdate(..) => FeatureLevel::MOVES,
+            Command::Queue(QueueChange::Group(_, ShareChange::Await(_))) => FeatureLevel::EARLY_QUEUES,
             Command::Queue(_) => FeatureLevel::QUEUES,
         }
     }

@@ -164,6 +164,9 @@ impl Machine {
 
     /// Raises the feature level. Below level 3 no doubt was stored, so every compacted mirror then gets one.
     pub(in crate::state) fn apply_feature_level(&mut self, at: At, level: FeatureLevel) {
+        if self.feature_level < FeatureLevel::EARLY_QUEUES && level >= FeatureLevel::EARLY_QUEUES {
+            self.share_groups.queue_all_added(&self.topics);
+        }
         if self.feature_level < FeatureLevel::MOVES && level >= FeatureLevel::MOVES {
             self.moves.link.doubts = self.doubted().into_iter().map(|of| (of, at.index)).collect();
             self.feature_level = level;

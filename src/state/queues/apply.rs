@@ -1,15 +1,13 @@
-//! Applies changes of share groups and of settings, and lets queues follow their partitions.
+//! Applies changes of share groups and of settings.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::BYTES_MAX;
 use super::queue::QUEUE_BYTES;
-use super::{BYTES_MAX, ShareGroup};
 use crate::state::command::queue::{GroupConfigChange, Marks, QueueChange, ShareChange};
 use crate::state::command::{Effects, Outcome};
 use crate::state::{At, Machine};
-use crate::types::trees::CollectTree;
-use crate::types::{Refusal, TopicId, TopicPartition};
+use crate::types::{Refusal, TopicPartition};
 
 impl Machine {
     pub(in crate::state) fn apply_queue(&mut self, at: At, change: &QueueChange, effects: &mut Effects) -> Outcome {
@@ -48,13 +46,16 @@ impl Machine {
     fn apply_share_change(&mut self, at: At, id: &Arc<str>, change: &ShareChange) -> Result<(), Refusal> {
         let groups = &mut self.share_groups;
         match change {
-            ShareChange::Create if groups.is_full() && groups.entry(id).is_none() => return Err(Refusal::Overloaded),
+            ShareChange::Create | ShareChange::Await(_) if groups.is_full() && groups.entry(id).is_none() => {
+                return Err(Refusal::Overloaded);
+            }
             ShareChange::Create => groups.add_and_change(at, id, |group| _ = group.created.get_or_insert(at.term)),
+            ShareChange::Await(names) => groups.apply_await(at, id, names, &self.topics),
             ShareChange::Update { opened, marks } => self.apply_queue_update(id, opened, marks),
             ShareChange::Reset(starts) => return self.apply_queue_reset(at, id, starts),
             ShareChange::Delete => groups.change(id, |group| {
+                (group.created, group.totals, group.topics, group.awaited) = Default::default();
                 group.remove_queues(at, group.queues.keys().copied().collect());
-                (group.created, group.totals) = Default::default();
             }),
         }
         Ok(())
@@ -66,7 +67,7 @@ impl Machine {
         opened: &[(TopicPartition, i64)],
         marks: &[(TopicPartition, Marks)],
     ) {
-        let (topics, room) = (&self.topics, BYTES_MAX.saturating_sub(self.share_groups.bytes).div_ceil(QUEUE_BYTES));
+        let (topics, room) = (&self.topics, self.share_groups.room_for_queues());
         self.share_groups.change(id, |group| {
             if group.created.is_some() && !opened.is_empty() {
                 for (of, start) in opened.iter().take(room) {
@@ -105,30 +106,5 @@ impl Machine {
             group.remove_queues(at, starts.iter().filter(|(_, start)| start.is_none()).map(|(of, _)| *of).collect());
         });
         Ok(())
-    }
-
-    /// Removes the queues of deleted topics, and keeps every other queue's start within its log.
-    pub(in crate::state) fn follow_in_queues(&mut self, at: At, effects: &Effects) {
-        let reads_any =
-            |group: &ShareGroup, topics: &BTreeSet<TopicId>| group.topics.keys().any(|id| topics.contains(id));
-        let deleted: BTreeSet<TopicId> = effects.deleted.iter().copied().collect_tree();
-        self.share_groups.change_where(
-            |group| reads_any(group, &deleted),
-            |group| {
-                group.remove_queues(at, group.queues.keys().copied().filter(|of| deleted.contains(&of.topic)).collect())
-            },
-        );
-        let trimmed: BTreeSet<TopicId> = effects.trimmed.iter().map(|(of, _)| of.topic).collect_tree();
-        self.share_groups.change_where(
-            |group| reads_any(group, &trimmed),
-            |group| {
-                for (of, log_start) in &effects.trimmed {
-                    group.change_queue(*of, |queue, totals| {
-                        totals.lost += queue.open_count_below(log_start.0);
-                        queue.raise_start(log_start.0);
-                    });
-                }
-            },
-        );
     }
 }

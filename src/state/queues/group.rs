@@ -12,12 +12,15 @@ use crate::state::ordered::ordered;
 use crate::state::topics::Topic;
 use crate::types::offset_map::{OffsetMap, Offsets, count};
 use crate::types::settings::group::{ACKS, DEAD_LETTER_COPY, DEAD_LETTER_TOPIC};
-use crate::types::{PartitionId, Term, TopicId, TopicPartition};
+use crate::types::{LogIndex, PartitionId, Term, TopicId, TopicPartition};
 
 /// About the memory of a group with the first node of each of its trees.
 const GROUP_BYTES: usize = 2_048;
-/// About the memory of a setting, apart from its texts.
+/// About the memory of a setting or an awaited topic, apart from its texts.
 const SETTING_BYTES: usize = 128;
+
+/// The names of topics that do not exist, each with the entry from which it is awaited.
+pub type Awaited = BTreeMap<Arc<str>, LogIndex>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ShareGroup {
@@ -29,9 +32,12 @@ pub struct ShareGroup {
     pub created: Option<Term>,
     #[serde(deserialize_with = "ordered")]
     pub queues: imbl::OrdMap<TopicPartition, Arc<Queue>>,
-    /// How many partitions each topic had when it got its first queue.
+    /// How many partitions each topic had when it got its first queue; 0 for a topic that was awaited.
     pub(super) topics: BTreeMap<TopicId, PartitionId>,
     pub totals: Totals,
+    /// State format 14 stores them.
+    #[serde(skip)]
+    pub(super) awaited: Awaited,
     #[serde(skip)]
     pub(super) bytes: usize,
     #[serde(skip)]
@@ -62,6 +68,11 @@ impl ShareGroup {
     /// Returns the number of dead letters that are not written yet.
     pub fn owed(&self) -> u64 {
         self.owed
+    }
+
+    /// Returns the number of rejected and exhausted records that have no dead letter, and are owed none.
+    pub fn dropped(&self) -> u64 {
+        (self.totals.rejected + self.totals.exhausted).saturating_sub(self.totals.letters + self.owed)
     }
 
     /// Returns whether only atomic writes accept its records.
@@ -99,7 +110,8 @@ impl ShareGroup {
 
     pub(super) fn recount(&mut self) {
         let configs = self.configs.iter().map(|(name, value)| SETTING_BYTES + name.len() + value.len());
-        self.bytes = GROUP_BYTES + configs.chain(self.queues.values().map(|queue| queue.bytes())).sum::<usize>();
+        let texts = configs.chain(self.awaited.keys().map(|name| SETTING_BYTES + name.len()));
+        self.bytes = GROUP_BYTES + texts.chain(self.queues.values().map(|queue| queue.bytes())).sum::<usize>();
         self.owed = self.queues.values().map(|queue| queue.owed.count()).fold(0, u64::saturating_add);
     }
 

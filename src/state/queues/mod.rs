@@ -7,6 +7,7 @@ mod apply;
 mod group;
 mod jobs;
 mod letters;
+mod partitions;
 mod queue;
 
 use std::sync::Arc;
@@ -16,7 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::ordered::ordered;
 use super::{At, Machine};
 use crate::types::TopicPartition;
+use group::Awaited;
 pub use group::ShareGroup;
+pub use partitions::AWAITED_MAX;
 pub use queue::{Debt, Queue};
 
 /// Beyond this estimate of their memory, no group, setting or queue is added. Replicas with different limits would
@@ -70,8 +73,22 @@ impl ShareGroups {
         self.bytes >= BYTES_MAX
     }
 
-    /// Derives the counts after a checkpoint was loaded.
-    pub(super) fn index(&mut self) {
+    fn room_for_queues(&self) -> usize {
+        BYTES_MAX.saturating_sub(self.bytes).div_ceil(queue::QUEUE_BYTES)
+    }
+
+    /// Returns what state format 14 adds: the groups that await topics.
+    pub(super) fn awaited(&self) -> Vec<(&Arc<str>, &Awaited)> {
+        self.entries().map(|(id, group)| (id, &group.awaited)).filter(|(_, awaited)| !awaited.is_empty()).collect()
+    }
+
+    /// Adds the awaited topics, and derives the counts, after a checkpoint was loaded.
+    pub(super) fn index(&mut self, awaited: Vec<(Arc<str>, Awaited)>) {
+        for (id, awaited) in awaited {
+            if let Some(group) = self.by_id.get_mut(&id) {
+                Arc::make_mut(group).awaited = awaited;
+            }
+        }
         self.bytes = self.by_id.keys().map(|id| id.len()).sum();
         self.change_where(|_| true, ShareGroup::recount);
     }
@@ -114,9 +131,9 @@ impl ShareGroups {
         }
     }
 
-    fn change_where(&mut self, is_affected: impl Fn(&ShareGroup) -> bool, change: impl Fn(&mut ShareGroup)) {
+    fn change_where(&mut self, is_affected: impl Fn(&ShareGroup) -> bool, mut change: impl FnMut(&mut ShareGroup)) {
         let ids: Vec<_> = self.entries().filter(|(_, group)| is_affected(group)).map(|(id, _)| id.clone()).collect();
-        ids.iter().for_each(|id| self.change(id, &change));
+        ids.iter().for_each(|id| self.change(id, &mut change));
     }
 }
 

@@ -10,13 +10,15 @@
 //! | from format 10 on: the receipts of atomic writes in postcard
 //! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
 //! | from format 12 on: the link in postcard
-//! | format 13 only: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
+//! | from format 13 on: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
 //!   groups in postcard
+//! | format 14 only: the topics that share groups await in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 12 are written from feature level 2 on, and 13 from level 3 on, each if it has something to add.
+//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3 on, and 14 from level 4 on, each if it has
+//! something to add.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -49,7 +51,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_MOVES}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_AWAITED}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -85,6 +87,8 @@ const FORMAT_WITH_SEND_ORDER: u8 = 11;
 const FORMAT_WITH_LINK: u8 = 12;
 /// The format of a state with the additions of feature level 3.
 const FORMAT_WITH_MOVES: u8 = 13;
+/// The format of a state in which share groups await topics.
+const FORMAT_WITH_AWAITED: u8 = 14;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -121,12 +125,10 @@ const BODY_AT: usize = 5;
 const STATE_BYTES: usize = 1 << 16;
 
 impl Machine {
-    /// Encodes the whole state.
-    ///
-    /// # Panics
-    /// Never: writing to memory cannot fail, and every type of the state can be encoded.
-    pub fn to_bytes(&self) -> Vec<u8> {
-        let format = match self.feature_level {
+    /// Returns the oldest format that can hold the state.
+    fn format(&self) -> u8 {
+        match self.feature_level {
+            _ if !self.share_groups.awaited().is_empty() => FORMAT_WITH_AWAITED,
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
             _ if self.topics.public_ids != Default::default() => FORMAT_WITH_MOVES,
@@ -140,7 +142,15 @@ impl Machine {
             FeatureLevel::INITIAL if self.transactions.stages.are_unused() => FORMAT,
             FeatureLevel::INITIAL => FORMAT_WITH_STAGES,
             _ => FORMAT_WITH_FEATURES,
-        };
+        }
+    }
+
+    /// Encodes the whole state.
+    ///
+    /// # Panics
+    /// Never: writing to memory cannot fail, and every type of the state can be encoded.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let format = self.format();
         // Reserve space up front, to avoid repeated copies as the buffer grows.
         let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + self.dedupe.packed_bytes());
         head.extend_from_slice(&[format, 0, 0, 0, 0]);
@@ -179,6 +189,9 @@ impl Machine {
             let parts = (&self.moves, &self.arrivals, &self.topics.public_ids, &self.share_groups);
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_AWAITED {
+            out = postcard::to_extend(&self.share_groups.awaited(), out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -204,7 +217,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_MOVES).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_AWAITED).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -304,8 +317,12 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     if format >= FORMAT_WITH_MOVES {
         ((machine.moves, machine.arrivals, machine.topics.public_ids), rest) = postcard::take_from_bytes(rest)?;
         (machine.share_groups, rest) = postcard::take_from_bytes(rest)?;
-        machine.share_groups.index();
     }
+    let mut awaited = Vec::new();
+    if format >= FORMAT_WITH_AWAITED {
+        (awaited, rest) = postcard::take_from_bytes(rest)?;
+    }
+    machine.share_groups.index(awaited);
     let (keys, records) = postcard::take_from_bytes(rest)?;
     Ok((machine, keys, records))
 }

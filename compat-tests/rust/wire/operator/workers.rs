@@ -8,6 +8,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use kafka_protocol::records::RecordBatchDecoder;
 
+use super::careless::{self, Careless};
 use super::site::{Site, ask};
 use crate::client::{Client, NO_PID, batch};
 use crate::fetching;
@@ -26,6 +27,7 @@ const BATCH: [&str; 4] = ["slow", "good", "flaky", "poison"];
 #[derive(Default)]
 pub struct Workers {
     turns: usize,
+    careless: Careless,
     /// The present worker and the jobs that it has locked. Another one joins after any error.
     session: Option<(Worker, Vec<Job>)>,
     /// The job that stays open.
@@ -42,20 +44,35 @@ fn value_at(offset: i64) -> &'static str {
 }
 
 /// A client panics if its node stops leading, which can happen at any time on a busy machine.
-fn attempt<T>(request: impl FnOnce() -> T) -> Option<T> {
+pub fn attempt<T>(request: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(request)).ok()
 }
 
-fn join(site: &Site) -> Option<Worker> {
-    let (mut client, request) = (site.client(), joining(GROUP, JOBS));
+pub fn join(site: &Site, group: &str, topic: &str) -> Option<Worker> {
+    let (mut client, request) = (site.client(), joining(group, topic));
     let response = attempt(|| client.ask(&request, 1))??;
     Some(Worker::joined(client, request, response.member_epoch, response.assignment?.topic_partitions.pop()?))
+}
+
+/// Waits for so many letters at a restored node, or else at the leader. Returns the offsets that they are about.
+pub fn read_letters(site: &Site, restored: Option<usize>, topic: &str, count: usize) -> Vec<i64> {
+    let mut letters = Vec::new();
+    found("the dead letters arrive", || {
+        let address = &site.machines[restored.unwrap_or_else(|| site.leader())].kafka;
+        let request = fetching::request(&name(topic), &[(0, letters.len() as i64)]);
+        let part = ask(address, &request, 11)?.responses.pop()?.partitions.pop().filter(|it| it.error_code == 0)?;
+        let batches = RecordBatchDecoder::decode_all(&mut part.records?).unwrap();
+        letters.extend(batches.iter().flat_map(|batch| origins(&batch.records)));
+        (letters.len() >= count.max(part.high_watermark as usize)).then_some(())
+    });
+    letters.sort_unstable();
+    letters
 }
 
 impl Workers {
     /// Fetches once, and acknowledges all but the open job. Returns the queue's lag.
     fn work(&mut self, site: &Site) -> Option<i64> {
-        let (mut worker, mut jobs) = self.session.take().or_else(|| Some((join(site)?, Vec::new())))?;
+        let (mut worker, mut jobs) = self.session.take().or_else(|| Some((join(site, GROUP, JOBS)?, Vec::new())))?;
         attempt(|| worker.heartbeat()).filter(|it| it.error_code == 0)?;
         for job in attempt(|| worker.poll(100, 100))? {
             assert!(!self.settled.contains(&job.offset), "a settled job is delivered again: {job:?}");
@@ -87,6 +104,7 @@ impl Workers {
         let unfinished = Vec::from_iter((0..self.log_end).filter(|offset| !self.finished.contains(offset)));
         assert_eq!(unfinished, self.open.as_slice(), "jobs are lost");
         self.turns += 1;
+        self.careless.take_turn(site, !is_last && self.turns.is_multiple_of(3));
         // A planned stop waits for a lock, so most workers die before the step.
         self.session.take_if(|_| !self.turns.is_multiple_of(3));
     }
@@ -101,11 +119,14 @@ impl Site {
             let kept =
                 "-c retention.ms=-1 -c retention.bytes=-1 -c cleanup.policy=delete -c remote.storage.enable=false";
             self.must(&format!(
-                "topic create {JOBS} {LETTERS} -p 1 --if-not-exists {kept} -c {}=true",
+                "topic create {JOBS} {LETTERS} {} {} -p 1 --if-not-exists {kept} -c {}=true",
+                careless::JOBS,
+                careless::LETTERS,
                 TAKES_LETTERS.0
             ));
             let settings = "share.auto.offset.reset=earliest share.delivery.count.limit=10";
             self.must(&format!("group config {GROUP} {settings} {LETTERS_TO}={LETTERS}"));
+            Careless::configure(self);
             self.workers = Some(Workers::default());
         }
         let Some(mut workers) = self.workers.take() else { return };
@@ -118,17 +139,7 @@ impl Site {
         let Some(Workers { open, log_end, .. }) = self.workers else { return };
         let address = || &self.machines[restored.unwrap_or_else(|| self.leader())].kafka;
         let rejected = Vec::from_iter((0..log_end).filter(|offset| value_at(*offset) == "poison"));
-        let mut letters = Vec::new();
-        found("the dead letters arrive", || {
-            let request = fetching::request(&name(LETTERS), &[(0, letters.len() as i64)]);
-            let part =
-                ask(address(), &request, 11)?.responses.pop()?.partitions.pop().filter(|it| it.error_code == 0)?;
-            let batches = RecordBatchDecoder::decode_all(&mut part.records?).unwrap();
-            letters.extend(batches.iter().flat_map(|batch| origins(&batch.records)));
-            (letters.len() >= rejected.len().max(part.high_watermark as usize)).then_some(())
-        });
-        letters.sort_unstable();
-        assert_eq!(letters, rejected, "the jobs of the dead letters");
+        assert_eq!(read_letters(self, restored, LETTERS, rejected.len()), rejected, "the jobs of the dead letters");
         let describe = || Client::connect(address())?.queue_offsets(GROUP, JOBS, 0).ok();
         let described = found("the queue is described", || attempt(describe)?);
         assert_eq!(described, open.map_or((log_end, 0), |open| (open, 1)), "the queue's start offset and lag");

@@ -117,7 +117,7 @@ fn bad_acks_are_refused_with_their_place_and_a_thousand_are_taken() {
 
     queue.client.configure_group(&queue.group, &[(ATOMIC.0, "client")]);
     let reply = post_job(http, &acks(&[0]), "out");
-    assert!(reply.error() == INVALID && reply.text.contains("katomic.share.acks=atomic"), "{reply:?}");
+    assert!(reply.error() == STALE && reply.text.contains("katomic.share.acks=atomic"), "{reply:?}");
     assert_eq!((queue.start_and_lag(), queue.client.stored("out").len()), ((0, 1), 1));
 }
 

@@ -38,18 +38,18 @@ pub fn origins(letters: &[Record]) -> Vec<i64> {
     letters.iter().flat_map(headers).filter_map(|it| it.strip_prefix("__dlq.errors.offset=")?.parse().ok()).collect()
 }
 
-fn headers(letter: &Record) -> Vec<String> {
+pub(super) fn headers(letter: &Record) -> Vec<String> {
     let all = letter.headers.iter();
     all.map(|(name, value)| format!("{name}={}", value.clone().unwrap_or_default().escape_ascii())).collect()
 }
 
-fn reject(queue: &Queue<'_>, count: usize) {
+pub(super) fn reject(queue: &Queue<'_>, count: usize) {
     let mut worker = queue.worker();
     let jobs = worker.take(count);
     worker.ack(jobs[0].offset..=jobs[count - 1].offset, REJECT);
 }
 
-fn job(at: i32, value: Option<&str>) -> Record {
+pub(super) fn job(at: i32, value: Option<&str>) -> Record {
     let mut job = Record { key: Some("key".into()), ..record(NO_PID, 0, at, value) };
     job.headers.insert("id".into(), Some("same".into()));
     job
@@ -93,7 +93,7 @@ fn a_copy_keeps_its_record_unless_that_is_too_large_and_is_never_deduplicated() 
     assert_eq!(origins(&letters), Vec::from_iter(0..20));
     for (letter, value) in letters.iter().zip(values.into_iter().cycle()) {
         let copy = (Some(Bytes::from("key")), value.map(str::as_bytes), 7);
-        let expected = if value == Some(&*large) { (None, None, 6) } else { copy };
+        let expected = if value == Some(&*large) { (None, None, 7) } else { copy };
         assert_eq!((letter.key.clone(), letter.value.as_deref(), letter.headers.len()), expected);
     }
 
@@ -101,7 +101,7 @@ fn a_copy_keeps_its_record_unless_that_is_too_large_and_is_never_deduplicated() 
     let mut second = with_letters(&broker, name("dlq.copies"), "dlq.again", &[COPIES]);
     reject(&second, 1);
     let letter = await_letters(&mut second.client, "dlq.again", 1).remove(0);
-    assert_eq!(headers(&letter)[..2], ["id=same", "__dlq.errors.topic=dlq.copies"]);
+    assert_eq!(headers(&letter)[..2], ["__dlq.original.id=same", "__dlq.errors.topic=dlq.copies"]);
 }
 
 #[test]
@@ -158,4 +158,5 @@ fn letters_outlive_their_deleted_records_but_not_the_groups_setting() {
     queue.client.create_with("dlq.late", &[TAKES_LETTERS]);
     let letters = await_letters(&mut queue.client, "dlq.late", 2);
     assert_eq!((origins(&letters), &letters[0].value, &letters[1].value), (vec![1, 4], &None, &Some("kept".into())));
+    assert_eq!(headers(&letters[0])[6..], ["__dlq.errors.copy.missing=The record was deleted."]);
 }

@@ -8,6 +8,7 @@ mod groups;
 mod jobs;
 pub mod letters;
 mod limits;
+mod losses;
 mod moves;
 mod reading;
 mod sessions;

@@ -24,7 +24,7 @@ fn backed_up(store: &str) -> Option<Broker> {
 }
 
 /// Waits until the backup has all that was acknowledged.
-fn await_backup(node: &Broker, store: &str) {
+pub(super) fn await_backup(node: &Broker, store: &str) {
     let time = now_ms();
     until("the backup has a later entry", || {
         node.connect().new_writer();

@@ -284,6 +284,7 @@ impl Summary {
             QueueChange::Jobs(atomic, acks) => return self.add_atomic(atomic, acks),
             QueueChange::Letters(it) => (self.about("dead_letters", std::iter::once(it.of.topic)), &it.group),
             QueueChange::Group(id, ShareChange::Create) => ("share_create", id),
+            QueueChange::Group(id, ShareChange::Await(_)) => ("share_subscribe", id),
             QueueChange::Group(id, ShareChange::Delete) => ("share_delete", id),
             QueueChange::Group(id, ShareChange::Reset(starts)) => {
                 (self.about("share_reset", starts.iter().map(|(of, _)| of.topic)), id)

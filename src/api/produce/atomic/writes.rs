@@ -122,7 +122,7 @@ pub(super) fn refuse_ack(at: usize, why: Refusal) -> Rejected {
         Refusal::Overloaded => {
             (E::NotEnoughReplicas, "the queue has too many settled ranges; settle the records between them")
         }
-        _ => (E::InvalidRequest, "the group does not have katomic.share.acks=atomic"),
+        _ => (E::StaleMemberEpoch, "only a group with katomic.share.acks=atomic has a valid epoch; close the consumer"),
     };
     Place("acks", at).refuse(error, message)
 }

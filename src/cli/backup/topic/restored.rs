@@ -12,6 +12,7 @@ use crate::log::offline::restore::segment_options;
 use crate::segments::{Segments, Span};
 use crate::state::Machine;
 use crate::state::command::OffsetWrite;
+use crate::state::queues::Queue;
 use crate::state::topics::Topic;
 use crate::types::records::aborted::AbortedFilter;
 use crate::types::{Offset, TopicId, TopicPartition};
@@ -93,7 +94,11 @@ impl Restored {
         }
         for (partition, bounds) in (0..).zip(&self.topic.partitions) {
             let (of, groups) = (TopicPartition { topic: self.topic.id, partition }, self.machine.share_groups().iter());
-            let mut queues: Vec<_> = groups.filter_map(|(name, group)| Some((name, group.queue(of)?, 0u64))).collect();
+            // Below feature level 4, an added partition has no queue until a worker fetches it.
+            let unread = Queue { start: bounds.log_start_offset.0, ..Queue::default() };
+            let mut queues: Vec<_> = groups
+                .filter_map(|(name, it)| Some((name, it.queue(of).or(it.is_added(of).then_some(&unread))?, 0u64)))
+                .collect();
             self.each_part(partition, Offset(0), |_, taken| {
                 for batch in taken.batches.iter().filter(|batch| !batch.is_control()) {
                     let end = batch.base_offset() + i64::from(batch.offset_count());

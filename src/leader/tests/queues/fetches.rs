@@ -181,16 +181,25 @@ fn a_request_takes_at_most_one_entry_and_heartbeats_fetches_and_renewals_take_no
 
 #[test]
 fn expiries_a_disconnection_and_skipped_offsets_take_one_entry_for_all_partitions() {
-    let mut rig = Rig::new(&[], 10);
-    rig.partitions.push(MORE_JOBS);
-    rig.produce(MORE_JOBS, 10);
-    rig.fetch(A, 15);
-    rig.fetch(B, 15);
-    rig.pass(LOCK_MS);
-    assert_eq!((rig.proposed.len(), rig.fetch(A, 20)), (1, vec![(0..10, 2); 2]));
-    rig.disconnect(A);
-    assert_eq!(rig.proposed.len(), 1);
-    rig.apply(1);
+    let with_two_partitions = || {
+        let mut rig = Rig::new(&[], 10);
+        rig.partitions.push(MORE_JOBS);
+        rig.produce(MORE_JOBS, 10);
+        rig
+    };
+    for (expires, failed) in [(true, 20), (false, 15)] {
+        let mut rig = with_two_partitions();
+        rig.fetch(A, 15);
+        rig.fetch(B, 15);
+        if expires {
+            rig.pass(LOCK_MS)
+        } else {
+            rig.disconnect(A)
+        }
+        rig.apply(1);
+        assert_eq!((rig.proposed.len(), rig.stored().totals.failed), (0, failed));
+    }
+    let mut rig = with_two_partitions();
     let poll = rig.poll(B, 20);
     let mut gaps = found(&rig.claims(poll));
     gaps.read.iter_mut().for_each(|(_, runs)| runs[0].has_records = false);

@@ -49,7 +49,7 @@ fn a_post_that_is_repeated_under_the_next_leader_fails_only_if_the_first_was_app
 fn an_hour_of_implicit_accepts_without_a_post_drops_no_job() {
     let (mut rig, mut deliveries) = (Rig::new(&[ATOMIC], 3), 0);
     for _ in 0..360 {
-        for (offsets, delivery) in rig.fetch(A, 10) {
+        while let Some((offsets, delivery)) = rig.fetch(A, 10).pop() {
             rig.ack(A, offsets, Ack::Accept).unwrap();
             deliveries = delivery;
         }

@@ -60,6 +60,8 @@ fn a_leader_whose_memory_is_full_refuses_new_members_and_serves_the_others() {
     assert_eq!(rig.fetch(A, 1), [(0..1, 1)]);
     rig.pass(HOUR_MS);
     rig.apply_all();
+    // The leader remembers that the record was abandoned, for as long as it is open.
+    rig.delete_records(JOBS, 1);
     assert_eq!((rig.leader.queues.bytes(), join(rig, B)), (0, None));
 }
 

@@ -66,8 +66,7 @@ fn a_million_records_pass_a_renewed_one_and_leave_one_settled_range() {
 fn a_record_that_kills_every_worker_takes_no_other_record_of_its_batch_with_it() {
     for (poison, fetches_ahead) in [(0, false), (4, false), (4, true), (9, true)] {
         let mut rig = Rig::new(&[WITH_LETTERS], 10);
-        for _ in 0..4 + 10 {
-            let (offsets, _) = rig.fetch(A, 10).remove(0);
+        while let Some((offsets, _)) = rig.fetch(A, 10).pop() {
             if fetches_ahead {
                 rig.fetch(A, 10);
             }
@@ -181,5 +180,6 @@ fn a_workers_death_fails_a_last_attempt_only_if_the_worker_held_nothing_else() {
         rig.disconnect(A);
         rig.apply_all();
         assert_eq!(rig.stored().totals.exhausted, exhausted);
+        rig.pass(250);
     }
 }

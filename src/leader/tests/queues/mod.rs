@@ -6,7 +6,9 @@ mod jobs;
 mod letters;
 mod limits;
 mod locks;
+mod partitions;
 mod random;
+mod retries;
 mod rig;
 
 use crate::leader::request::queues::*;

@@ -14,6 +14,7 @@ const PROBE: Worker = 9;
 struct Walk {
     rig: Rig,
     dice: u64,
+    deliveries_max: u16,
     /// The latest step of each fetch that is not over.
     fetches: Vec<(Worker, Token)>,
     /// Each lock's owner and end.
@@ -45,7 +46,7 @@ impl Walk {
             22..50 => self.read(),
             50..55 => self.rig.produce(of, [1, 2, 5, 60][few]),
             55..61 => self.rig.pass([10, 200, 1_000, LOCK_MS / 2][few]),
-            61..66 => _ = self.rig.send_post(vec![JobAck { of, ..self.rig.job(start + few as i64) }]),
+            61..66 => self.post(of, start + few as i64),
             66..69 => self.rig.send_letters(),
             69..74 => self.check_wake_ups(),
             74..76 if is_in_flight => self.rig.discard(),
@@ -66,6 +67,14 @@ impl Walk {
             83..88 => self.rig.event(|leader, _, _| leader.end_drain()),
             88 => _ = self.rig.send(worker, heartbeat(worker, few as i32 - 1)),
             _ => self.rig.apply(few),
+        }
+    }
+
+    /// In a group that is not atomic, a post ends all locks of the record's owner.
+    fn post(&mut self, of: TopicPartition, offset: i64) {
+        self.rig.send_post(vec![JobAck { of, ..self.rig.job(offset) }]);
+        if let Some((owner, _)) = self.locks.get(&(of, offset)).copied().filter(|_| !self.rig.stored().is_atomic()) {
+            self.locks.retain(|_, (other, _)| *other != owner);
         }
     }
 
@@ -117,7 +126,7 @@ impl Walk {
         for (offset, delivery) in acquired.into_iter().flat_map(|(offsets, number)| offsets.map(move |at| (at, number)))
         {
             assert!(queue.is_open(offset) && has_record(offset));
-            assert_eq!(delivery, queue.failures.get(offset).unwrap_or(&0) + 1);
+            assert_eq!(delivery, self.deliveries_max.min(queue.failures.get(offset).unwrap_or(&0) + 1));
             assert_eq!(self.locks.insert((of, offset), (worker, self.rig.now.mono_ms + LOCK_MS)), None, "locked twice");
         }
         assert!(self.rig.described().holds[&of].locked + queue.owed.count() <= 100);
@@ -142,7 +151,7 @@ impl Walk {
             rig.apply_all();
             rig.pass(HOUR_MS);
         }
-        assert_eq!((rig.unanswered.len(), rig.leader.queues.bytes()), (0, 0));
+        assert_eq!((rig.unanswered.len(), rig.locked()), (0, 0));
         for token in &self.acks {
             if let Response::Queue(QueueResponse::Session(status)) = rig.reply(*token) {
                 assert_eq!(status.acks, [Ok(())]);
@@ -165,8 +174,19 @@ fn play(seed: u64) -> [u64; 5] {
     let optional = [ATOMIC, BACKOFF, TWO_ATTEMPTS, WITH_LETTERS].into_iter().enumerate();
     let settings: Vec<_> =
         optional.filter(|(bit, _)| (seed >> bit) & 1 == 1).map(|(_, it)| it).chain([HUNDRED_LOCKS]).collect();
-    let mut walk =
-        Walk { rig: Rig::new(&settings, 5), dice: seed, fetches: Vec::new(), locks: BTreeMap::new(), acks: Vec::new() };
+    let deliveries_max = match [ATOMIC, WITH_LETTERS, TWO_ATTEMPTS].map(|it| settings.contains(&it)) {
+        [true, false, _] => u16::MAX,
+        [.., true] => 2,
+        [.., false] => 5,
+    };
+    let mut walk = Walk {
+        rig: Rig::new(&settings, 5),
+        dice: seed,
+        deliveries_max,
+        fetches: Vec::new(),
+        locks: BTreeMap::new(),
+        acks: Vec::new(),
+    };
     walk.rig.partitions.push(MORE_JOBS);
     (0..STEPS).for_each(|_| walk.step());
     walk.finish();
@@ -179,6 +199,7 @@ fn play(seed: u64) -> [u64; 5] {
     assert_eq!(ends.map(|end| end as u64), [causes.iter().sum::<u64>(), outputs, letters]);
 
     rig.disconnect(PROBE);
+    assert_eq!(rig.leader.queues.bytes(), 0);
     rig.call(ShareRequest::Delete);
     rig.configure(&settings.iter().filter_map(|it| it.split('=').next()).collect::<Vec<_>>());
     assert_eq!((rig.machine.share_groups(), rig.leader.queues.bytes()), (&Default::default(), 0));

@@ -374,6 +374,13 @@ impl Rig {
         self.status(token).acks[0]
     }
 
+    /// Closes a worker's share session.
+    pub fn close(&mut self, worker: Worker, acks: Vec<(TopicPartition, Acks)>) {
+        self.session_epochs.insert(worker, CLOSES);
+        self.session(worker, acks, None);
+        self.apply_all();
+    }
+
     pub fn post(&mut self, acks: Vec<JobAck>) -> Result<(), AtomicResult> {
         let token = self.send_post(acks);
         self.apply_all();

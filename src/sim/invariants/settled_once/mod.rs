@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use katomic::log::simulation::Applied;
 use katomic::log::simulation::queues::{Ack, Mark, QueueChange, ShareChange};
 use katomic::state::Machine;
-use katomic::state::command::Command;
+use katomic::state::command::{Command, FeatureLevel};
 use katomic::types::TopicPartition;
 
 use super::super::clients::queue_admin::{ATOMIC, DELIVERIES_MAX, GROUPS, LETTERS, topics};
@@ -32,6 +32,8 @@ pub struct Queues {
     pub outputs: BTreeMap<BatchNumber, Vec<Job>>,
     accepted: BTreeSet<(&'static str, Job)>,
     rejected: BTreeSet<(&'static str, Job)>,
+    /// The topics that each group has read or awaited since feature level 4.
+    followed: BTreeSet<(&'static str, String)>,
     now: Model,
     /// The model after each entry that may have changed it.
     history: BTreeMap<u64, Model>,
@@ -77,6 +79,11 @@ pub fn applied(oracle: &mut Oracle, applied: &Applied, records: &[(TopicPartitio
             offsets.clone().for_each(|offset| marked(oracle, group, (of, offset), *mark));
         }
     }
+    let may_begin_queues = !effects.created.is_empty()
+        || matches!(command, Some(Command::RaiseFeatureLevel(_) | Command::Queue(QueueChange::Group(..))));
+    if may_begin_queues && applied.machine.feature_level() >= FeatureLevel(4) {
+        follow_partitions(&mut oracle.queues, applied, command);
+    }
     let Queues { outputs, now, history, .. } = &mut oracle.queues;
     for ((_, record), appended) in records.iter().zip(&effects.appended) {
         for job in outputs.get(&record.number).into_iter().flatten() {
@@ -88,12 +95,37 @@ pub fn applied(oracle: &mut Oracle, applied: &Applied, records: &[(TopicPartitio
             oracle.counts.letters = now.letters;
         }
     }
-    if matches!(command, Some(Command::Queue(_))) || !effects.deleted.is_empty() || !effects.trimmed.is_empty() {
+    if may_begin_queues
+        || matches!(command, Some(Command::Queue(_)))
+        || !effects.deleted.is_empty()
+        || !effects.trimmed.is_empty()
+    {
         now.queues.retain(|(_, of), _| !effects.deleted.contains(&of.topic));
         effects.trimmed.iter().for_each(|(of, start)| now.trim(*of, start.0));
         history.insert(applied.index.0, now.clone());
     }
     replica(oracle, applied);
+}
+
+/// A partition that appears under a group must have a queue at once, in which every record is open.
+fn follow_partitions(Queues { followed, now, .. }: &mut Queues, applied: &Applied, command: Option<&Command>) {
+    if let Some(Command::Queue(QueueChange::Group(id, ShareChange::Await(names)))) = command {
+        followed.extend(names.iter().map(|name| (group_named(id), name.to_string())));
+    }
+    let topics = applied.machine.topics();
+    for (group, stored) in GROUPS.into_iter().filter_map(|id| Some((id, applied.machine.share_group(id)?))) {
+        for (of, topic) in stored.queues.keys().filter_map(|of| Some((*of, topics.get(of.topic)?))) {
+            let start = topic.partitions[of.partition as usize].log_start_offset.0;
+            now.queues.entry((group, of)).or_insert(Queue::starting_at(start));
+            followed.insert((group, topic.name.clone()));
+        }
+        for (topic, name, count) in
+            applied.effects.created.iter().filter(|it| followed.contains(&(group, it.1.clone())))
+        {
+            let last = TopicPartition { topic: *topic, partition: count - 1 };
+            assert!(now.queues.contains_key(&(group, last)), "no queue: a new partition of {name} under {group}");
+        }
+    }
 }
 
 fn group_named(id: &str) -> &'static str {
@@ -110,16 +142,17 @@ fn marked(oracle: &mut Oracle, group: &'static str, job @ (of, offset): Job, mar
     let has_cause = match mark {
         Mark::Accepted => accepted.contains(&(group, job)),
         Mark::Skipped => !is_job(oracle, group, job),
-        Mark::Rejected(count) => count == attempt && rejected.contains(&(group, job)),
-        Mark::Failed(count) => count == attempt && count < DELIVERIES_MAX,
-        Mark::Exhausted(count) => count == attempt && count == DELIVERIES_MAX,
+        Mark::Rejected(count) => count == attempt.min(DELIVERIES_MAX) && rejected.contains(&(group, job)),
+        // A last attempt that may not have run is repeated twice.
+        Mark::Failed(count) => count == attempt && count < DELIVERIES_MAX + 2,
+        Mark::Exhausted(count) => count <= attempt && count == DELIVERIES_MAX,
     };
     assert!(has_cause, "wrong mark: {mark:?} in attempt {attempt} at {job:?} of {group}");
     let now = &mut oracle.queues.now;
     match mark {
         Mark::Accepted | Mark::Skipped => now.settle(group, job, None),
-        Mark::Rejected(_) => now.settle(group, job, Some((attempt, true))),
-        Mark::Exhausted(_) => now.settle(group, job, Some((attempt, false))),
+        Mark::Rejected(count) => now.settle(group, job, Some((count, true))),
+        Mark::Exhausted(count) => now.settle(group, job, Some((count, false))),
         Mark::Failed(_) => drop(now.queues.entry((group, of)).or_default().failures.insert(offset, attempt)),
     }
     oracle.counts.accepted_jobs += u64::from(mark == Mark::Accepted);

@@ -52,7 +52,7 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "Free disk space below which this node refuses writes; at least 64 MiB.",
     ),
-    setting("katomic.feature.level.max", Int, Some("3"), Any, "The highest feature level that this node agrees to."),
+    setting("katomic.feature.level.max", Int, Some("4"), Any, "The highest feature level that this node agrees to."),
     setting(
         "katomic.fetch.lockstep",
         Boolean,
