@@ -23,6 +23,8 @@ class Play:
         self.groups = self.ours, self.kafka = [Group(it, f"seed-{seed}", settings | copies) for it in addresses]
         # For each of the two members, the delivery counts of the offsets that it has locked.
         self.held: list[dict[int, int]] = [{}, {}]
+        # The offsets that a member held when it closed.
+        self.abandoned: set[int] = set()
         self.end = 0
         self.history: list[str] = []
 
@@ -78,6 +80,9 @@ class Play:
         counts = [count for _, count in longer]
         if shorter is ours and self.limit in (counts[: len(ours) + 1] if ours else self.held[who].values()):
             return "Last attempts"
+        deciding = dict(longer[: len(ours) + 1]) if ours else self.held[who]
+        if shorter is ours and any(count > 1 and at in self.abandoned for at, count in deciding.items()):
+            return "Retries"
         # Kafka also stops before the neighbours of such a record, which itself need not be in either fetch.
         if shorter is kafkas and highest > (self.limit + 1) // 2:
             return "Last attempts"
@@ -124,10 +129,12 @@ class Play:
             self.both(f"{who} trespasses {acks}", lambda it: it.members[who].acknowledge(acks))
 
     def close(self, who: int) -> None:
+        # By the rule "Last attempts", only Kafka would count these as failed, so the member releases them first.
+        if last := [(at, at, [RELEASE]) for at, count in sorted(self.held[who].items()) if count == self.limit]:
+            self.both(f"{who} releases {last}", lambda it: it.members[who].acknowledge(last))
+            self.held[who] = {at: count for at, count in self.held[who].items() if count < self.limit}
+        self.abandoned.update(self.held[who])
         acks = self.draw_acks(who, VERDICTS)
-        if len(self.held[who]) > 1:
-            # By the rule "Last attempts", only Kafka would count these as failed, so the member releases them.
-            acks = sorted([*acks, *((at, at, [RELEASE]) for at, it in self.held[who].items() if it == self.limit)])
         self.both(f"{who} closes {acks}", lambda it: it.members[who].acknowledge(acks, ShareSessionEpoch=CLOSES))
         time.sleep(SETTLE_SECONDS * bool(self.held[who]))
         self.held[who].clear()

@@ -80,9 +80,9 @@ func settle(epoch string, job *kgo.Record, outputs ...object) bool {
 
 func main() {
 	flag.Parse()
-	role := map[string]func(){"feed": feed, "work": work, "measure": measure}[flag.Arg(0)]
+	role := map[string]func(){"feed": feed, "work": work, "measure": measure, "careless": careless}[flag.Arg(0)]
 	if role == nil {
-		log.Fatal("the last argument must be feed, work or measure")
+		log.Fatal("the last argument must be feed, work, measure or careless")
 	}
 	role()
 }
