@@ -262,7 +262,11 @@ impl Transactions {
 
     /// Returns why this producer's transactions are logged however it behaves.
     fn lasting_reason(&self, machine: &Machine, id: &str, caller: &Caller) -> Option<LoggedReason> {
-        let is_framework = || caller.client_id.contains("-StreamThread-") || caller.client_id.starts_with("connector-");
+        // Kafka Streams, Kafka Connect, and Quarkus, which aborts after a failed commit and then reports a success.
+        let is_framework = || {
+            caller.client_id.contains("-StreamThread-")
+                || ["connector-", "kafka-producer-"].iter().any(|prefix| caller.client_id.starts_with(prefix))
+        };
         Some(match self.mode(machine) {
             mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
             _ if self.is_listed(id) => LoggedReason::IdPrefix,
