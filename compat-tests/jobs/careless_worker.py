@@ -21,5 +21,7 @@ with ShareConsumer({"bootstrap.servers": address, "group.id": name}) as consumer
             if http:
                 ack = dict(group=name, epoch=epoch, topic=name, partition=job.partition(), offset=job.offset())
                 output = {"topic": f"{name}-out", "value": str(job.offset())}
-                urllib3.request("POST", f"http://{http}/v1/atomic", json={"records": [output], "acks": [ack]}, timeout=60)
+                urllib3.request(
+                    "POST", f"http://{http}/v1/atomic", json={"records": [output], "acks": [ack]}, timeout=60
+                )
             print(f"job: {job.offset()} {time.time()}", flush=True)

@@ -45,7 +45,9 @@ class Team:
 
     def log(self):
         """Returns the offset and the time of each run."""
-        return [(int(at), float(end)) for it in self.workers for at, end in re.findall(r"job: (\d+) (\S+)\n", it.output())]
+        return [
+            (int(at), float(end)) for it in self.workers for at, end in re.findall(r"job: (\d+) (\S+)\n", it.output())
+        ]
 
     def runs(self):
         return Counter(offset for offset, _ in self.log())
@@ -142,7 +144,9 @@ class TestEveryJobIsAccountedFor:
         client = {"bootstrap.servers": node.kafka, "group.id": "jobs", "share.acknowledgement.mode": "explicit"}
         with ShareConsumer(client) as consumer:
             consumer.subscribe(["jobs"])
-            case.checks.append(lambda: [consumer.acknowledge(job, AcknowledgeType.REJECT) for job in consumer.poll(0.2)])
+            case.checks.append(
+                lambda: [consumer.acknowledge(job, AcknowledgeType.REJECT) for job in consumer.poll(0.2)]
+            )
             case.wait("the letters", lambda: team.metric("letters_total") == 3)
         script, variables = ROOT / "docs/examples/python/replay_letters.py", {"KATOMIC_BOOTSTRAP": node.kafka}
         first, second = (attempt(sys.executable, script, "dlq.jobs", env=os.environ | variables) for _ in range(2))
@@ -150,7 +154,9 @@ class TestEveryJobIsAccountedFor:
         assert "too large" in first.stderr
         assert (second.returncode, second.stdout) == (0, "replayed: 0, skipped: 0\n"), second.stderr
         replayed = [(it.key(), it.value(), it.headers()) for it in read(node.kafka, "jobs")[3:]]
-        assert replayed == [(b"key", value, [("__dlq.original.id", at)]) for value, at in [(b"\xff\n", b"0"), (None, b"2")]]
+        assert replayed == [
+            (b"key", value, [("__dlq.original.id", at)]) for value, at in [(b"\xff\n", b"0"), (None, b"2")]
+        ]
 
 
 def recovery_ratio(team):
@@ -186,7 +192,9 @@ def recovery_ratio(team):
 @mark.profile("release")
 def test_a_dead_workers_jobs_are_finished_at_a_quarter_of_the_usual_rate_or_more(case, size):
     leader, medians = Cluster(case, 3, [HTTP]).start().leader(), []
-    for client, (kind, settings) in itertools.product(["librdkafka", "franz-go"], [("default", {}), ("atomic", ATOMIC)]):
+    for client, (kind, settings) in itertools.product(
+        ["librdkafka", "franz-go"], [("default", {}), ("atomic", ATOMIC)]
+    ):
         teams = (Team(leader, client, settings, f"{client}-{kind}-{number}") for number in range(size.rounds))
         medians.append(show(f"{client}, {kind} group: after a crash ÷ usual", map(recovery_ratio, teams)))
     assert min(medians) >= 0.25

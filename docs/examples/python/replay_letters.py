@@ -16,7 +16,11 @@ def replay(letter: Message, producer: Producer) -> bool:
     """Returns False for a letter without a copy of its job."""
     found = letter.headers() or []
     headers = list(found.items()) if isinstance(found, dict) else found
-    facts = {name.removeprefix(PREFIX): it.decode() for name, it in headers if name.startswith(PREFIX) and isinstance(it, bytes)}
+    facts = {
+        name.removeprefix(PREFIX): it.decode()
+        for name, it in headers
+        if name.startswith(PREFIX) and isinstance(it, bytes)
+    }
     own = [(name, value) for name, value in headers if not name.startswith(PREFIX)]
     if "topic" not in facts or "copy.missing" in facts or (letter.key(), letter.value(), own) == (None, None, []):
         print(f"skipped a letter without a copy: {facts}", file=sys.stderr)
@@ -34,7 +38,9 @@ def main(topic: str) -> None:
         described = consumer.list_topics(topic, TIMEOUT).topics[topic]
         if described.error is not None:
             raise KafkaException(described.error)
-        ends = {it: consumer.get_watermark_offsets(TopicPartition(topic, it), TIMEOUT)[1] for it in described.partitions}
+        ends = {
+            it: consumer.get_watermark_offsets(TopicPartition(topic, it), TIMEOUT)[1] for it in described.partitions
+        }
         for partition, end in ends.items():
             consumer.assign([TopicPartition(topic, partition)])
             while True:

@@ -7,7 +7,7 @@ pub(crate) enum LoggedReason {
     Staging,
     /// The transactional id has a prefix that is always logged.
     IdPrefix,
-    /// Kafka Streams or Kafka Connect.
+    /// Kafka Streams, Kafka Connect or Quarkus.
     Framework,
     /// The client's software is not known to repeat a lost transaction, or sent no name.
     Client,
