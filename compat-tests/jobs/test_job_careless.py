@@ -27,7 +27,8 @@ class Team:
         self.http = node.http if ATOMIC.items() <= settings.items() else ""
         node.cli("topic", "create", name, f"{name}-out")
         configure(node.kafka, name, EARLIEST | settings)
-        self.producer = Producer({"bootstrap.servers": node.kafka, "linger.ms": 10_000, "batch.num.messages": 500})
+        batches = {"linger.ms": 10_000, "batch.num.messages": 500}
+        self.producer = Producer({"bootstrap.servers": node.kafka, "log_level": 0, **batches})
         self.producer.list_topics(name)
 
     def produce(self, values, **more):
@@ -118,14 +119,14 @@ class TestEveryJobIsAccountedFor:
             if number >= 3:
                 oldest, before = team.workers[number - 3], team.runs().total()
                 case.wait("a job", lambda known=before: team.runs().total() > known or team.metric("lag") == 0, 0.1)
-                oldest.stop()
+                oldest.stop(60)
             team.start(50, "-per-poll", 1)
         team.finish()
         assert (sorted(team.runs()), team.metric("dropped_records_total")) == (list(range(200)), 0)
 
-    @CLIENTS
-    def test_a_worker_that_starts_before_its_topic_exists_skips_no_job(self, case, node, client):
-        team = Team(node, client, {"share.auto.offset.reset": "latest"})
+    def test_a_worker_that_starts_before_its_topic_exists_skips_no_job(self, case, node):
+        """franz-go sends no subscription until one of its topics exists."""
+        team = Team(node, "librdkafka", {"share.auto.offset.reset": "latest"})
         node.cli("topic", "delete", "jobs")
         team.start()
         case.wait("the member", lambda: team.metric("members") == 1)
