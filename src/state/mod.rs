@@ -205,6 +205,7 @@ impl Machine {
             Command::Link(change) => self.apply_link(at, change, effects),
             Command::LinkUpdate(id, update) => self.apply_link_update(at, (*id, update), effects),
             Command::Queue(change) => self.apply_queue(at, change, effects),
+            Command::AwaitTopics(id, all) => Outcome::Queue(self.share_groups.apply_await(at, id, all, &self.topics)),
         }
     }
 

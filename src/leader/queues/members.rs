@@ -1,7 +1,5 @@
 //! ShareGroupHeartbeat. One node leads every partition, so each member gets all partitions of its topics.
 
-use std::sync::Arc;
-
 use super::group::ShareHandler;
 use super::writes::Then;
 use crate::config::limits::TOPIC_NAME_BYTES_MAX;
@@ -9,7 +7,6 @@ use crate::leader::request::consumer_group::{JOINS, LEAVES};
 use crate::leader::request::queues::{Assignment, MemberStatus, QueueResponse, ShareHeartbeat, ShareMember};
 use crate::leader::request::{Caller, Response, Token};
 use crate::state::command::FeatureLevel;
-use crate::state::command::queue::ShareChange;
 use crate::state::queues::AWAITED_MAX;
 use crate::types::{PartitionId, Refusal};
 
@@ -41,9 +38,7 @@ impl ShareHandler<'_, '_> {
         let missing = self.topics_to_await(&member);
         // A deletion in flight precedes this entry.
         if self.stored.is_none() || self.group.resets > 0 || !missing.is_empty() {
-            self.group.creations += 1;
-            let change = if missing.is_empty() { ShareChange::Create } else { ShareChange::Await(missing) };
-            self.write(change, Then::Reply(token, response));
+            self.create(missing, Then::Reply(token, response));
         } else {
             self.cx.reply(token, response);
         }
@@ -51,7 +46,7 @@ impl ShareHandler<'_, '_> {
     }
 
     /// Returns a member's topics that do not exist, and that the group does not await yet.
-    fn topics_to_await(&self, member: &str) -> Vec<Arc<str>> {
+    fn topics_to_await(&self, member: &str) -> Vec<String> {
         let machine = self.cx.machine;
         if machine.feature_level() < FeatureLevel::EARLY_QUEUES || machine.share_groups().is_full() {
             return Vec::new();
@@ -59,7 +54,7 @@ impl ShareHandler<'_, '_> {
         let names = self.group.members[member].shown.topics.iter().filter(|name| name.len() <= TOPIC_NAME_BYTES_MAX);
         let missing = names.filter(|name| machine.topics().named(name).is_none()).take(AWAITED_MAX);
         let stored = self.stored.filter(|_| self.group.resets == 0);
-        missing.filter(|name| !stored.is_some_and(|group| group.awaits(name))).cloned().collect()
+        missing.filter(|name| !stored.is_some_and(|group| group.awaits(name))).map(|name| name.to_string()).collect()
     }
 
     /// Checks a heartbeat, and returns the memory that its member takes afterwards.

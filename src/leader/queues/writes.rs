@@ -110,6 +110,19 @@ impl Queues {
 impl ShareHandler<'_, '_> {
     pub fn write(&mut self, change: ShareChange, then: Then) {
         let command = Command::Queue(QueueChange::Group(self.id.clone(), change.clone()));
+        self.propose(command, change, then);
+    }
+
+    /// Creates the group if it is missing, and lets it await these topics.
+    pub fn create(&mut self, awaited: Vec<String>, then: Then) {
+        self.group.creations += 1;
+        match awaited.is_empty() {
+            true => self.write(ShareChange::Create, then),
+            false => self.propose(Command::AwaitTopics(self.id.to_string(), awaited), ShareChange::Create, then),
+        }
+    }
+
+    fn propose(&mut self, command: Command, change: ShareChange, then: Then) {
         let pending = Pending { changed: Changed::Group(self.id.clone(), change), then };
         self.shared.pending.insert(self.proposals.propose(self.cx, command, Purpose::Queue), pending);
     }
@@ -124,7 +137,7 @@ impl ShareHandler<'_, '_> {
     /// Ends what was held for an entry. The state shows whether it was applied.
     fn follow(&mut self, change: ShareChange) {
         match change {
-            ShareChange::Create | ShareChange::Await(_) => self.group.creations -= 1,
+            ShareChange::Create => self.group.creations -= 1,
             ShareChange::Update { opened, marks } => {
                 for (of, marks) in &marks {
                     for (offsets, _) in marks {

@@ -103,6 +103,7 @@ macro_rules! without_batches {
             | Command::Archive(_)
             | Command::RaiseTieredOffsets(_)
             | Command::ExpireReceipts(_)
+            | Command::AwaitTopics(..)
             | Command::LinkUpdate(..)
             | Command::Group(_)
     };

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Command;
 use super::link::LinkChange;
-use super::queue::{QueueChange, ShareChange};
 
 /// A set of entry kinds and apply rules. Each level includes the levels below it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -98,7 +97,7 @@ impl Command {
             Command::Link(LinkChange::Of(LinkChange::RESTORE, _)) => FeatureLevel::MOVES,
             Command::Link(_) => FeatureLevel::LINK,
             Command::LinkUpdate(..) => FeatureLevel::MOVES,
-            Command::Queue(QueueChange::Group(_, ShareChange::Await(_))) => FeatureLevel::EARLY_QUEUES,
+            Command::AwaitTopics(..) => FeatureLevel::EARLY_QUEUES,
             Command::Queue(_) => FeatureLevel::QUEUES,
         }
     }

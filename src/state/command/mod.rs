@@ -120,6 +120,8 @@ pub enum Command {
     LinkUpdate(LogIndex, link::LinkUpdate),
     /// Changes share groups, or the settings of groups.
     Queue(queue::QueueChange),
+    /// Creates a share group if needed, and queues these topics once they exist. It has the outcome of `Queue`.
+    AwaitTopics(String, Vec<String>),
 }
 
 /// An offset for one partition, as a client commits it.

@@ -40,8 +40,6 @@ pub enum ShareChange {
     Reset(Vec<(TopicPartition, Option<i64>)>),
     /// Removes all but the settings.
     Delete,
-    /// Does what `Create` does, and has these topics queued from their first records once they exist.
-    Await(Vec<Arc<str>>),
 }
 
 /// What happened to records of one queue, in offset order.

@@ -46,11 +46,8 @@ impl Machine {
     fn apply_share_change(&mut self, at: At, id: &Arc<str>, change: &ShareChange) -> Result<(), Refusal> {
         let groups = &mut self.share_groups;
         match change {
-            ShareChange::Create | ShareChange::Await(_) if groups.is_full() && groups.entry(id).is_none() => {
-                return Err(Refusal::Overloaded);
-            }
+            ShareChange::Create if groups.is_full() && groups.entry(id).is_none() => return Err(Refusal::Overloaded),
             ShareChange::Create => groups.add_and_change(at, id, |group| _ = group.created.get_or_insert(at.term)),
-            ShareChange::Await(names) => groups.apply_await(at, id, names, &self.topics),
             ShareChange::Update { opened, marks } => self.apply_queue_update(id, opened, marks),
             ShareChange::Reset(starts) => return self.apply_queue_reset(at, id, starts),
             ShareChange::Delete => groups.change(id, |group| {

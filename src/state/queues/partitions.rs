@@ -11,7 +11,7 @@ use crate::state::At;
 use crate::state::command::Effects;
 use crate::state::topics::{Topic, Topics};
 use crate::types::trees::CollectTree;
-use crate::types::{PartitionId, TopicId, TopicPartition};
+use crate::types::{PartitionId, Refusal, TopicId, TopicPartition};
 
 /// The most topics that a group awaits. Beyond that, it forgets those that it has awaited longest.
 pub const AWAITED_MAX: usize = 1_000;
@@ -51,16 +51,26 @@ impl ShareGroup {
 
 impl ShareGroups {
     /// Notes topics that did not exist when a member subscribed. An entry in between may have created some.
-    pub(super) fn apply_await(&mut self, at: At, id: &Arc<str>, names: &[Arc<str>], topics: &Topics) {
+    pub(in crate::state) fn apply_await(
+        &mut self,
+        at: At,
+        id: &str,
+        names: &[String],
+        topics: &Topics,
+    ) -> Result<(), Refusal> {
+        if self.is_full() {
+            return Err(Refusal::Overloaded);
+        }
         let mut room = self.room_for_queues();
-        self.add_and_change(at, id, |group| {
+        self.add_and_change(at, &id.into(), |group| {
             group.created.get_or_insert(at.term);
-            group.await_topics(at, names.iter().filter(|name| room > 0 && topics.named(name).is_none()).cloned());
+            group.await_topics(at, names.iter().filter(|it| topics.named(it).is_none()).map(|it| it.as_str().into()));
             for topic in names.iter().filter_map(|name| topics.named(name)) {
                 group.adopt(topic);
                 group.queue_added(topic, &mut room);
             }
         });
+        Ok(())
     }
 
     /// Follows a topic that was created, or got more partitions. A mirror is an old topic.

@@ -229,6 +229,7 @@ impl Summary {
             Command::Group(change) => self.named_as("group_members", Subject::Group, [&change.group]),
             Command::Atomic(atomic) => self.add_atomic(atomic, &[]),
             Command::Queue(change) => self.add_queue(change),
+            Command::AwaitTopics(group, _) => self.named_as("share_subscribe", Subject::Group, [group]),
             Command::Expire(_) | Command::ExpireReceipts(_) => "expire",
             Command::DropStages(_) => "drop_stages",
             Command::HandOver(_) => "handover",
@@ -284,7 +285,6 @@ impl Summary {
             QueueChange::Jobs(atomic, acks) => return self.add_atomic(atomic, acks),
             QueueChange::Letters(it) => (self.about("dead_letters", std::iter::once(it.of.topic)), &it.group),
             QueueChange::Group(id, ShareChange::Create) => ("share_create", id),
-            QueueChange::Group(id, ShareChange::Await(_)) => ("share_subscribe", id),
             QueueChange::Group(id, ShareChange::Delete) => ("share_delete", id),
             QueueChange::Group(id, ShareChange::Reset(starts)) => {
                 (self.about("share_reset", starts.iter().map(|(of, _)| of.topic)), id)

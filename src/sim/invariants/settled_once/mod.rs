@@ -80,7 +80,7 @@ pub fn applied(oracle: &mut Oracle, applied: &Applied, records: &[(TopicPartitio
         }
     }
     let may_begin_queues = !effects.created.is_empty()
-        || matches!(command, Some(Command::RaiseFeatureLevel(_) | Command::Queue(QueueChange::Group(..))));
+        || matches!(command, Some(Command::RaiseFeatureLevel(_) | Command::AwaitTopics(..) | Command::Queue(_)));
     if may_begin_queues && applied.machine.feature_level() >= FeatureLevel(4) {
         follow_partitions(&mut oracle.queues, applied, command);
     }
@@ -95,11 +95,7 @@ pub fn applied(oracle: &mut Oracle, applied: &Applied, records: &[(TopicPartitio
             oracle.counts.letters = now.letters;
         }
     }
-    if may_begin_queues
-        || matches!(command, Some(Command::Queue(_)))
-        || !effects.deleted.is_empty()
-        || !effects.trimmed.is_empty()
-    {
+    if may_begin_queues || !effects.deleted.is_empty() || !effects.trimmed.is_empty() {
         now.queues.retain(|(_, of), _| !effects.deleted.contains(&of.topic));
         effects.trimmed.iter().for_each(|(of, start)| now.trim(*of, start.0));
         history.insert(applied.index.0, now.clone());
@@ -109,8 +105,8 @@ pub fn applied(oracle: &mut Oracle, applied: &Applied, records: &[(TopicPartitio
 
 /// A partition that appears under a group must have a queue at once, in which every record is open.
 fn follow_partitions(Queues { followed, now, .. }: &mut Queues, applied: &Applied, command: Option<&Command>) {
-    if let Some(Command::Queue(QueueChange::Group(id, ShareChange::Await(names)))) = command {
-        followed.extend(names.iter().map(|name| (group_named(id), name.to_string())));
+    if let Some(Command::AwaitTopics(id, names)) = command {
+        followed.extend(names.iter().map(|name| (group_named(id), name.clone())));
     }
     let topics = applied.machine.topics();
     for (group, stored) in GROUPS.into_iter().filter_map(|id| Some((id, applied.machine.share_group(id)?))) {
