@@ -68,6 +68,10 @@ def test_no_record_is_lost_by_default_if_ended_streams_are_restarted(case, size,
     crash(katomic, copiers, size.kills)
     assert copiers.differences() == {}
     assert_undisturbed(it for it in copiers.all if it.name in RECOGNISED)
+    # A slow machine has no busy producer, and so would pass without the recognition.
+    ids = sorted(row["transactional_id"] for row in txn(katomic, "list"))
+    known = [it for it in ids if it.startswith(("endpoint", "quarkus"))]
+    assert [txn(katomic, "describe", it)[0]["logged"] for it in known] == ["id_prefix", "framework"]
     assert [process.log for it in copiers.all for process in ends(it) if not process.lines(ABORTABLE)] == []
 
 
