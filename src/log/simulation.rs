@@ -139,3 +139,8 @@ impl Log {
         (self.replica_problems(), self.damaged_segments())
     }
 }
+
+/// Does what `katomic txn abort --next-commit` does. Returns whether the leader knows the id.
+pub fn abort_next_commit(log: &Log, transactional_id: &str) -> bool {
+    log.abort_next_commit(transactional_id).is_ok()
+}

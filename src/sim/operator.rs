@@ -259,6 +259,10 @@ impl Cluster for Simulated {
         })
     }
 
+    fn rehearse_abort(&mut self) {
+        self.at_leader(|log| ["t", "steady"].map(|id| simulation::abort_next_commit(log, id)));
+    }
+
     fn empty_queues(&mut self) {
         if !self.world.queue_clients.is_empty() {
             self.until("the queues are set up", |world| world.topic_id(LETTERS).is_some());

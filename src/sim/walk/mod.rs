@@ -84,6 +84,8 @@ pub trait Cluster {
     /// Gives a turn to the clients that live through all steps, and checks their records. The simulated load does so
     /// all the time.
     fn use_clients(&mut self) {}
+    /// Has the leader abort the next commit of the load's producers.
+    fn rehearse_abort(&mut self);
     /// Waits until every job is settled, and every dead letter written.
     fn empty_queues(&mut self) {}
     /// Checks the leader's queues and dead letters.

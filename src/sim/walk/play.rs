@@ -46,13 +46,16 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.cluster.use_clients();
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
-    for (step, link) in plan.steps.iter().zip(&plan.link) {
+    for (number, (step, link)) in plan.steps.iter().zip(&plan.link).enumerate() {
         walk.use_registry();
         if walk.settings.is_upgraded && walk.declared.replace(TOPICS[0]).is_none() {
             walk.cluster.declare_one_replica(TOPICS[0]);
         }
         walk.use_link(*link);
         walk.cluster.use_clients();
+        if number % 4 == 1 {
+            walk.cluster.rehearse_abort();
+        }
         walk.cluster.note(&format!("step {step:?}"));
         walk.take(*step);
         walk.cluster.wait(BETWEEN_MS);

@@ -178,6 +178,10 @@ impl Cluster for Site {
         self.check_page();
     }
 
+    fn rehearse_abort(&mut self) {
+        self.must("txn abort load --next-commit");
+    }
+
     fn empty_queues(&mut self) {
         self.give_workers_a_turn(true);
     }
