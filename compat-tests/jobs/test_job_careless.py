@@ -112,6 +112,12 @@ class TestEveryJobIsAccountedFor:
         assert (len(team.runs()), max(team.runs().values()), team.metric("dropped_records_total")) == (60, 2, 0)
         assert team.outputs() == list(range(60 if settings else 0))
 
+    def test_librdkafka_polls_a_whole_batch_whatever_its_record_limit(self, case, node):
+        Team(node, "librdkafka", {}).produce([b"job"] * 20)
+        with ShareConsumer({"bootstrap.servers": node.kafka, "group.id": "jobs", "max.poll.records": 1}) as consumer:
+            consumer.subscribe(["jobs"])
+            assert len(case.wait("a poll with jobs", lambda: list(consumer.poll(1)))) == 20
+
     def test_clean_restarts_of_workers_that_fetch_ahead_drop_no_job(self, case, node):
         team = Team(node, "franz-go", {})
         team.produce([b"job"] * 200)

@@ -2,8 +2,7 @@
 
 from harness import shell
 from harness.kafka import secured_kafka
-from harness.plugin import RELEASES
-from pytest import mark
+from pytest import mark, param
 
 WIRE = "cargo test --locked --test wire -- --ignored"
 
@@ -22,9 +21,9 @@ def test_share_groups_move_from_kafka(case):
     shell(f"{WIRE} share_groups_move_from_kafka", LINK_SOURCE=secured_kafka(case, "PLAINTEXT", small)[0])
 
 
-# The third release is the only one with atomic writes and without queues.
+# Version 0.2.0 is the only one with atomic writes and without queues.
 @mark.stage("upgrade")
 @mark.full
-@mark.parametrize("old", RELEASES[2:3] or RELEASES[-1:], indirect=True)
+@mark.parametrize("old", [param("940c7345", marks=mark.long)], indirect=True)
 def test_queues_wait_for_the_last_node(old, binary):
     shell(f"{WIRE} queues::moves::upgrade", KATOMIC_OLD_BIN=old, KATOMIC_BIN=binary)
