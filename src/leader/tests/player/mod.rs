@@ -86,6 +86,7 @@ use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};
 use nodes::{Committed, Node};
 use requests::Line;
 pub(super) use requests::assignment;
+use setup::new_machine;
 
 /// Settings small enough that scripts reach every bound.
 pub fn settings() -> LeaderSettings {
@@ -96,11 +97,6 @@ pub fn settings() -> LeaderSettings {
         group_consumer_max_size: 100,
         ..LeaderSettings::default()
     }
-}
-
-/// The state of a new cluster whose members all run this build.
-fn new_machine() -> Machine {
-    Machine { feature_level: FeatureLevel::LATEST, ..Machine::default() }
 }
 
 /// A proposal not applied yet, or applied without the leader knowing.

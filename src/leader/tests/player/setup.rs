@@ -2,8 +2,14 @@
 
 use super::Player;
 use crate::leader::Leader;
-use crate::state::command::{Command, ConfigChange, ConfigResource, Entry, NewTopic};
+use crate::state::Machine;
+use crate::state::command::{Command, ConfigChange, ConfigResource, Entry, FeatureLevel, NewTopic};
 use crate::types::{ConnectionId, Offset, PartitionFacts, SegmentFacts, TopicId, TopicPartition};
+
+/// The state of a new cluster whose members all run this build.
+pub(super) fn new_machine() -> Machine {
+    Machine { feature_level: FeatureLevel::LATEST, ..Machine::default() }
+}
 
 impl Player {
     pub(super) fn make_topic(&mut self, name: &str, partitions: i32) {
