@@ -55,7 +55,8 @@ def test_a_groups_life(queue, case):
         (f"{configs} --entity-name jobs --alter --add-config share.delivery.count.limit=2", "Completed"),
         (f"{configs} --describe", "group jobs .* share.delivery.count.limit=2"),
         (f"{configs} --entity-name jobs --describe --all", "share.record.lock.duration.ms=30000"),
-        (f"{consume} --release --max-messages 20", " ".join(JOBS * 2)),
+        # With --max-messages the last release would come with the close, and Katomic repeats such an attempt.
+        (f"{consume} --release --timeout-ms 15000", " ".join(JOBS * 2)),
     )
     case.wait("the dead letters", lambda: sorted(value.decode() for _, value, _ in queue.letters()) == JOBS)
     check(
