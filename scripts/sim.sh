@@ -35,7 +35,7 @@ finds() {
   return 1
 }
 
-# Tries each mutant on the scenarios of leader changes, then on the first 200 seeds: of the walk, if its name says so.
+# Tries each mutant on the scenarios of leader changes and budgets, then on the first 200 seeds: of the walk, if its name says so.
 mutants() {
   local program names=("$@") name seed reason missed=0
   program=$(build_mutants)
@@ -45,7 +45,7 @@ mutants() {
   for name in "${names[@]}"; do
     export KATOMIC_MUTANT=$name
     if [[ $name == walk-* ]]; then export SIM_WALK=0; else unset SIM_WALK; fi
-    if reason=$(finds "$program" scenarios::terms); then echo "$name: caught by a scenario: $reason"; continue; fi
+    if reason=$(finds "$program" scenarios::terms scenarios::budgets); then echo "$name: caught by a scenario: $reason"; continue; fi
     for seed in {0..199}; do
       if reason=$(SIM_SEED=$seed finds "$program" seeds::one_seed --ignored --nocapture); then
         echo "$name: caught by seed $seed: $reason"

@@ -75,6 +75,25 @@ groups:
           description: >-
             At 1,048,576, partitions with more than 1,024 of them fall back to commit order, and their sends get no offsets.
             Find the producer that aborts with `katomic txn list`, or shorten its topics' retention.
+      - alert: KatomicStateBudgetHigh
+        expr: max by (job, budget) (katomic_state_budget_used / katomic_state_budget_limit) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}"
+          description: >-
+            Look for clients that take a new producer, transactional id or group for each piece of work (`katomic txn list`,
+            `katomic group list`). "State and its budgets" in docs/operations.md says what happens at each limit.
+      - alert: KatomicTransactionalIdsRefused
+        expr: sum by (job) (increase(katomic_txn_ids_refused_total[10m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} refuses new transactional ids"
+          description: >-
+            The ids of the last day fill their budget, so a producer with a new id cannot start. Raise katomic.txn.ids.max for
+            the cluster if the nodes have the memory, or lower transactional.id.expiration.ms.
       - alert: KatomicConsumerFallsBehind
         # A thousand records: a consumer that reads in batches is always a little behind, now more, now less.
         expr: >-

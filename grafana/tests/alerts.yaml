@@ -636,3 +636,17 @@ tests:
       - expr: *jobs
         eval_time: 16m
         exp_samples: [{labels: '{alertname="KatomicQueueMemoryHigh",job="katomic"}', value: 1}]
+  - name: a budget warns above four fifths, and a refused transactional id pages
+    interval: 1m
+    input_series:
+      - {series: 'katomic_state_budget_limit{job="katomic",instance="a",budget="transactional_ids"}', values: '100x30'}
+      - {series: 'katomic_state_budget_used{job="katomic",instance="a",budget="transactional_ids"}', values: '80x9 81x9 5x10'}
+      - {series: 'katomic_txn_ids_refused_total{job="katomic",instance="a"}', values: '0x19 1x10'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 14m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 16m
+        exp_samples: [{labels: '{alertname="KatomicStateBudgetHigh",job="katomic"}', value: 1}]
+      - expr: *jobs
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="KatomicTransactionalIdsRefused",job="katomic"}', value: 1}]

@@ -19,7 +19,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 23] = [
+const LATER: [&str; 25] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -43,6 +43,8 @@ const LATER: [&str; 23] = [
     DEFAULT_TXN_ORDER,
     "katomic.page.records",
     "katomic.txn.logged.id.prefixes",
+    "katomic.producer.state.bytes.max",
+    "katomic.txn.ids.max",
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.

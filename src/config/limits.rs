@@ -207,16 +207,19 @@ pub const PRODUCE_TIMEOUT_MS_MIN: u64 = 1_000;
 /// Produce requests that wait for their entries. Further ones are refused as overloaded.
 pub const WAITING_PRODUCES_MAX: usize = 65_536;
 
-/// Transactional ids in the replicated state, which expire after 7 days by default. More are refused as overloaded.
+/// The default of `katomic.txn.ids.max`. Idle ids yield to new ones. If none is idle, more are refused as overloaded.
 pub const TRANSACTIONAL_IDS_MAX: usize = if cfg!(test) { 300 } else { 1_000_000 };
 
-/// Total size of all transactional ids, each of which may have 32 KiB. More are refused as overloaded.
+/// Total size of all transactional ids, each of which may have 32 KiB. It works like the limit on their number.
 pub const TRANSACTIONAL_ID_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 256 << 20 };
 
-/// Producer ids in the replicated state. Above the limit, those idle longest expire early.
+/// The default of `katomic.producer.state.bytes.max`. Near it, the sequences that were idle longest expire early.
+pub(crate) const PRODUCER_BYTES_DEFAULT: usize = if cfg!(test) { 250_000 } else { 256 << 20 };
+
+/// Unused. It remains for programs that refer to it.
 pub const PRODUCER_IDS_MAX: usize = if cfg!(test) { 200 } else { 1_000_000 };
 
-/// Partition states of all producer ids, about 300 bytes each. Above the limit, the ids idle longest expire early.
+/// Unused. It remains for programs that refer to it.
 pub const PRODUCER_PARTITIONS_MAX: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
 
 /// Unused. It remains for programs that refer to it.
@@ -237,14 +240,14 @@ pub const CLOCK_LEAP_MS: i64 = 600_000;
 /// How long a larger jump is ignored for deletion. It gives an operator time to see the warning.
 pub const CLOCK_DOUBT_MS: u64 = 3_600_000;
 
-/// How often expiry is checked. Expiry times are hours, and a check is one pass over the ids.
+/// How often expiry is checked. Expiry times are hours.
 pub const EXPIRY_INTERVAL_MS: u64 = 60_000;
 
 /// The default of `katomic.atomic.receipt.ms`.
 pub(crate) const RECEIPT_MS_DEFAULT: i64 = 3_600_000;
 
-/// Ids removed by one expiry entry. The rest follow as soon as it is applied.
-pub const EXPIRED_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 10_000 };
+/// Ids removed by one expiry entry, which keeps apply to a few milliseconds. The rest follow as soon as it is applied.
+pub const EXPIRED_PER_ENTRY_MAX: usize = if cfg!(test) { 100 } else { 500 };
 
 /// Bytes of names in one expiry entry, since an id or group may have 32 KiB. The rest follow in the next entry.
 pub const EXPIRED_NAME_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;

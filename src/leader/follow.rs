@@ -21,8 +21,10 @@ impl Leader {
             self.stage_handler().abort_stages_of_member(cx, &group, &member_id);
         }
         for group in self.groups.drain_changed() {
-            // Its last member may have joined and left between two expiry checks.
-            self.expiry.saw_members(&group, cx.now.wall_ms);
+            if !self.groups.has_members(&group) {
+                // The replicated state may not show that it had one.
+                self.expiry.saw_worker(cx, &group);
+            }
             self.outbox_handler().update_workers(cx, &group);
         }
         self.group_handler().log_groups(cx);
@@ -126,15 +128,18 @@ impl Leader {
         }
     }
 
-    /// Runs the periodic expiry check in every subject, if it is due.
+    /// Runs the periodic check of every subject and the next step of expiry, if they are due.
     pub(super) fn expire(&mut self, cx: &mut EventContext<'_>) {
-        if !self.expiry.begin_check(cx.now.mono_ms) {
-            return;
+        let is_check = self.expiry.begin_check(cx.now.mono_ms, self.transactions.staging.budgets.check_every_ms);
+        if is_check {
+            self.stage_handler().write_again(cx);
         }
-        self.stage_handler().write_again(cx);
-        if let Some(now_ms) = self.expiry_handler().expire_ids(cx) {
+        if self.expiry_handler().step(cx) {
+            self.follow_groups(cx);
+        }
+        if is_check && !self.node.is_retention_paused(cx.machine) {
+            let now_ms = self.deletion_time.at(cx.now);
             self.outbox_handler().forget_idle_workers(cx, now_ms);
-            self.expiry_handler().expire_receipts(cx, now_ms);
         }
     }
 }

@@ -137,7 +137,7 @@ impl Leader {
             proposals: &mut self.proposals,
             deletion_time: &mut self.deletion_time,
             transactions: &self.transactions,
-            groups: &self.groups,
+            groups: &mut self.groups,
             node: &self.node,
             settings: &self.settings,
         }

@@ -175,7 +175,7 @@ impl Leader {
         self.earlier_terms.term_started(newest);
         self.groups.begin(machine, now);
         self.role = Role::Leading(term);
-        self.expiry = cleanup::expiry::Expiry::start(now.mono_ms, self.settings.offsets_retention_ms);
+        self.expiry.start_term(now.mono_ms, self.transactions.staging.budgets.check_every_ms);
         self.outbox.taint_all(machine, now.mono_ms);
         let mut cx = EventContext { machine, now, term, out };
         self.proposals.start_term(machine);
@@ -203,7 +203,7 @@ impl Leader {
         self.offsets.end_term(&mut refuse);
         self.queues.end_term(&mut refuse);
         self.groups.clear().into_iter().for_each(|token| refuse(token, Refusal::NotLeader));
-        self.expiry = cleanup::expiry::Expiry::default();
+        self.expiry.end_term();
         self.earlier_terms.term_ended();
         if matches!(self.role, Role::Leading(_)) {
             self.role = Role::Following;
@@ -315,7 +315,7 @@ impl Leader {
             flush,
             queues,
             self.groups.next_deadline_ms(),
-            self.expiry.next_ms,
+            self.expiry.next_deadline_ms(),
         ])
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::cleanup::expiry::budgets::{Pressure, Usage};
 use super::groups::timers::ExpiredMember;
 use super::outbox::OutboxStats;
 use super::transactions::aborts::AbortCause;
@@ -47,14 +48,14 @@ impl Leader {
         self.transactions.logged_reason(id)
     }
 
-    /// Takes the transactional ids and causes of the aborts since the last call.
-    pub(crate) fn take_aborts(&mut self) -> Vec<(Arc<str>, AbortCause)> {
-        self.transactions.take_aborts()
+    /// Takes the aborts, each with its transactional id, and the members that expired since the last call.
+    pub(crate) fn take_events(&mut self) -> (Vec<(Arc<str>, AbortCause)>, Vec<ExpiredMember>) {
+        (self.transactions.take_aborts(), self.groups.take_expired_members())
     }
 
-    /// Takes the members that expired since the last call.
-    pub(crate) fn take_expired_members(&mut self) -> Vec<ExpiredMember> {
-        self.groups.take_expired_members()
+    /// Returns the use of each budget, and what the budgets have evicted and refused.
+    pub(crate) fn budgets(&self, machine: &Machine) -> (Vec<Usage>, Pressure) {
+        (self.transactions.staging.budgets.usage(machine, self.groups.usage()), self.expiry.pressure)
     }
 
     /// Returns the partitions that have too many aborted transactions, for the sequencer to update.

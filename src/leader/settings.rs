@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::cleanup::expiry::budgets::Budgets;
 use super::cleanup::kept_retention;
 use super::proposals::{Proposals, Purpose};
 use super::{Action, EventContext, Leader, Role};
@@ -86,6 +87,7 @@ pub struct StagingSettings {
     pub(crate) is_send_order_default: bool,
     /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
     pub(crate) super_users: BTreeSet<String>,
+    pub(crate) budgets: Budgets,
 }
 
 impl Default for StagingSettings {
@@ -98,6 +100,7 @@ impl Default for StagingSettings {
             receipt_ms: limits::RECEIPT_MS_DEFAULT,
             is_send_order_default: false,
             super_users: [].into(),
+            budgets: Budgets::default(),
         }
     }
 }
@@ -295,6 +298,11 @@ impl From<&Settings> for StagingSettings {
             is_send_order_default: settings.others.added.txn_order == "send",
             txn_bytes_max: bytes(settings.txn_bytes_max),
             super_users: settings.security.super_users(),
+            budgets: Budgets {
+                producer_bytes: bytes(settings.others.added.producer_bytes_max),
+                transactional_ids: bytes(settings.others.added.txn_ids_max),
+                ..Budgets::default()
+            },
         }
     }
 }

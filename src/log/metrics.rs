@@ -139,6 +139,11 @@ pub(crate) fn describe_metrics() {
     describe_gauge!("katomic_outbox_staged_bytes", Unit::Bytes, "Fused workers' record bytes awaiting a commit");
     describe_counter!("katomic_dedupe_duplicates_total", "Duplicate records dropped from deduplicated topics");
     describe_gauge!("katomic_raft_log_size_bytes", Unit::Bytes, "Size of the Raft log's files on this node");
+    describe_gauge!(
+        "katomic_longest_step_seconds",
+        Unit::Seconds,
+        "Longest step that held all writes in the last one to two minutes, by step: decide or apply"
+    );
     describe_gauge!("katomic_raft_term", "Current Raft term");
     describe_gauge!("katomic_raft_commit_index", "Index of the last committed Raft entry");
     describe_gauge!("katomic_raft_applied_index", "Index of the last Raft entry that this node applied");

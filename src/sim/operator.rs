@@ -26,7 +26,7 @@ use super::lasting::change_members;
 use super::mutants::Mutant;
 use super::node::NodeId;
 use super::records::{BatchNumber, Record};
-use super::run::{Summary, style};
+use super::run::{Summary, kept_ms, style};
 use super::trace;
 use super::walk::steps::Plan;
 use super::walk::{
@@ -61,6 +61,7 @@ pub fn run(seed: u64, plan: &Plan, is_verbose: bool) -> Summary {
         upgraded_ms,
         proposal_timeout_ms,
         has_store,
+        kept_ms: kept_ms(seed),
     });
     (world.voters, world.restarts_nodes) = (plan.nodes, false);
     let mut cluster = Simulated { world, store: FaultyStore::new(), copy: None };

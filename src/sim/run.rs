@@ -52,6 +52,11 @@ pub fn has_store(seed: u64) -> bool {
     matches!(seed % 11, 4 | 9)
 }
 
+/// Three of seven seeds have tiny budgets. Their clients may retry for a whole run, so none may be evicted.
+pub fn kept_ms(seed: u64) -> Option<i64> {
+    (seed % 7 < 3).then_some(15 * 60_000)
+}
+
 /// Half of the seeds stage as `auto` on every node, a quarter as `memory`, and the others mix all three modes. A fifth
 /// of those with short faults begin at feature level 0 and are upgraded node by node.
 fn setup(seed: u64, mutant: Mutant) -> Setup {
@@ -67,8 +72,18 @@ fn setup(seed: u64, mutant: Mutant) -> Setup {
     let is_short = lasting_fault(seed).is_none();
     let upgraded_ms = if is_short && seed % 5 == 4 { rng.between(2_000, 8_000) } else { 0 };
     let proposal_timeout_ms = if is_short { 1_500 } else { 20_000 };
-    let has_store = has_store(seed);
-    Setup { seed, mutant, rough: true, settings: settings(), staging, upgraded_ms, proposal_timeout_ms, has_store }
+    let (has_store, kept_ms) = (has_store(seed), kept_ms(seed));
+    Setup {
+        seed,
+        mutant,
+        rough: true,
+        settings: settings(),
+        staging,
+        upgraded_ms,
+        proposal_timeout_ms,
+        has_store,
+        kept_ms,
+    }
 }
 
 /// Draws how a transactional client behaves.

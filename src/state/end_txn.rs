@@ -80,7 +80,7 @@ impl Machine {
         let skipped = if abort.bump { &[][..] } else { &abort.skipped[..] };
         for (partition, first, last) in skipped {
             if self.topics.partition(*partition).is_some() {
-                self.producers.skip(at.now_ms, abort.producer, *partition, *first, *last);
+                self.producers.skip(at.now_ms, abort.producer, *partition, (*first, *last), &self.topics);
             }
         }
         if abort.skips_unknown && !abort.bump {
@@ -167,7 +167,6 @@ impl Machine {
             id.clean_term = at.term;
             id.last_used_ms = id.last_used_ms.max(at.now_ms);
         });
-        self.transactions.own(next.producer_id, transactional_id);
         self.transactions.free_stage_of(transactional_id);
         // A grant of this term carries over to the next TV2 transaction.
         if self.transactions.grant(transactional_id).is_some_and(|granted| granted < at.term || !bump) {

@@ -2,47 +2,64 @@
 //!
 //! The lists are only candidates: anything used at or after `idle_since_ms` is kept.
 
-use std::collections::BTreeSet;
-
 use super::Machine;
-use super::command::Expire;
-use crate::types::trees::CollectTree;
+use super::command::{Expire, FeatureLevel};
+use super::groups::GroupChange;
+use super::transactions::TransactionalId;
 
 impl Machine {
     pub(super) fn apply_expire(&mut self, expire: &Expire) {
-        let ids: BTreeSet<&String> =
-            expire.transactional_ids.iter().filter(|id| self.id_is_idle(id, expire)).collect_tree();
-        if !ids.is_empty() {
-            self.forget_transactional_ids(&ids);
-        }
-        for producer_id in &expire.producers {
-            let idle = self.producers.get(*producer_id).is_none_or(|state| state.last_used_ms < expire.idle_since_ms);
-            if idle && !self.transactions.may_still_write(*producer_id) {
-                self.producers.by_id.remove(producer_id);
-                self.transactions.disown(*producer_id);
+        let since_ms = expire.idle_since_ms;
+        for id in &expire.transactional_ids {
+            // An open begin marker does not keep an id, because that of a crashed producer would then never expire.
+            if self.transactions.get(id).is_some_and(|id| id.last_used_ms < since_ms) {
+                self.transactions.forget(id, &mut self.producers);
             }
         }
-        for (group, partition) in &expire.offsets {
-            self.group_offsets.forget_idle(group, *partition, expire.idle_since_ms);
+        for producer_id in expire.producers.iter().copied() {
+            let is_idle = self.producers.get(producer_id).is_none_or(|state| state.last_used_ms < since_ms);
+            if !is_idle || !self.may_expire_sequences(producer_id) {
+                continue;
+            }
+            match self.transactions.writer(producer_id) {
+                Some((_, id)) if id.producer.producer_id == producer_id => self.producers.clear(id.producer),
+                Some(_) => self.producers.remove(producer_id),
+                None => {
+                    self.producers.remove(producer_id);
+                    self.transactions.disown(producer_id);
+                }
+            }
+        }
+        self.group_offsets.apply_expire(&expire.offsets, since_ms, &self.topics);
+    }
+
+    /// Returns whether a producer id may lose its sequences. A transactional producer must be able to go on without
+    /// them, and must have no transaction that has not ended.
+    pub(crate) fn may_expire_sequences(&self, producer_id: i64) -> bool {
+        self.transactions.writer(producer_id).is_none_or(|(name, TransactionalId { producer, open_begin, .. })| {
+            self.feature_level >= FeatureLevel::AGEING
+                && open_begin.is_none()
+                && self.transactions.replicated_stage(name).is_none()
+                && self.producers.may_clear(*producer)
+        })
+    }
+
+    /// Applies a change of a group's members, and remembers until when the group had any.
+    pub(crate) fn apply_group_change(&mut self, now_ms: i64, change: &GroupChange) {
+        let (id, before) = (&change.group, self.groups.last_member_ms(&change.group, now_ms));
+        self.groups.apply(change);
+        if self.feature_level >= FeatureLevel::AGEING {
+            self.groups.note_change(id, now_ms);
+            if let Some(last_ms) = before.filter(|_| self.groups.get(id).is_none()) {
+                self.group_offsets.keep_from(id, last_ms);
+            }
         }
     }
 
-    fn id_is_idle(&self, transactional_id: &str, expire: &Expire) -> bool {
-        self.transactions.get(transactional_id).is_some_and(|id| id.last_used_ms < expire.idle_since_ms)
-    }
-
-    /// Removes transactional ids with their producer ids. An open begin marker does not keep an id alive, because the
-    /// id of a crashed producer would then never expire.
-    fn forget_transactional_ids(&mut self, ids: &BTreeSet<&String>) {
-        let transactions = &mut self.transactions;
-        let owned = transactions.by_producer_id.iter().filter(|(_, owner)| ids.contains(owner));
-        let producer_ids: Vec<i64> = owned.map(|(producer_id, _)| *producer_id).collect();
-        for producer_id in producer_ids {
-            transactions.disown(producer_id);
-            self.producers.by_id.remove(&producer_id);
-        }
-        for id in ids {
-            transactions.forget(id);
+    /// Counts every group as one that has had members until now, because the state does not say otherwise.
+    pub(super) fn restart_group_retention(&mut self, now_ms: i64) {
+        if self.groups.iter().next().is_some() || self.group_offsets.iter().next().is_some() {
+            self.groups.vacancies.known_from_ms = Some(now_ms);
         }
     }
 }

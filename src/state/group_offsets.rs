@@ -6,10 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::At;
+use super::ages::after;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
 use super::ordered::ordered;
 use super::topics::Topics;
-use crate::types::{LogIndex, Offset, Refusal, TopicPartition};
+use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition};
 
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,18 @@ pub struct GroupOffsetsState {
     pub offsets: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
+impl GroupOffsetsState {
+    fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = TopicPartition> {
+        let of = |partition| TopicPartition { topic, partition };
+        self.offsets.range(of(i32::MIN)..=of(i32::MAX)).map(|(of, _)| *of)
+    }
+}
+
+/// The offsets that the deletion of topics visits from feature level 4 on. Each group counts as [`GROUP_WORK`] more.
+/// Expiry removes the rest. Replicas with other limits would diverge.
+pub(super) const DELETION_WORK_MAX: usize = if cfg!(test) { 1_000 } else { 20_000 };
+const GROUP_WORK: usize = 40;
+
 /// Estimated memory overhead of an offset (without its metadata) and of a group (without its name and offsets).
 const OFFSET_BYTES: usize = 160;
 const GROUP_BYTES: usize = 256;
@@ -54,6 +67,9 @@ pub struct GroupOffsetsTable {
     /// Estimated memory use. It is recomputed when a checkpoint is loaded.
     #[serde(skip)]
     bytes: usize,
+    /// The groups with offsets of each topic. It is derived in the same way.
+    #[serde(skip)]
+    by_topic: imbl::OrdSet<(TopicId, String)>,
 }
 
 impl GroupOffsetsTable {
@@ -72,12 +88,32 @@ impl GroupOffsetsTable {
         self.bytes
     }
 
-    /// Recomputes the memory use after the table was loaded.
-    pub(super) fn count_bytes(&mut self) {
+    /// Derives what a checkpoint leaves out.
+    pub(super) fn index(&mut self) {
         let of_group = |(name, state): (&str, &GroupOffsetsState)| {
             GROUP_BYTES + name.len() + state.offsets.values().map(CommittedOffset::bytes).sum::<usize>()
         };
         self.bytes = self.iter().map(of_group).sum();
+        for (group, state) in &self.groups {
+            let mut last = None;
+            let topics = state.offsets.keys().map(|of| of.topic).filter(|topic| last.replace(*topic) != Some(*topic));
+            self.by_topic.extend(topics.map(|topic| (topic, group.clone())));
+        }
+    }
+
+    pub(crate) fn group_count(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Returns a table of these groups that is only good for reading their offsets.
+    pub(crate) fn only<'a>(&self, groups: impl Iterator<Item = &'a str>) -> Self {
+        let groups = groups.filter_map(|id| Some((id.to_owned(), self.groups.get(id)?.clone()))).collect();
+        Self { groups, ..Self::default() }
+    }
+
+    /// Returns the groups that follow `cursor`.
+    pub(crate) fn after(&self, cursor: Option<String>) -> impl Iterator<Item = (&str, &GroupOffsetsState)> {
+        self.groups.range::<_, String>(after(cursor)).map(|(group, state)| (group.as_str(), &**state))
     }
 
     /// Returns all groups, ordered by id.
@@ -115,10 +151,7 @@ impl GroupOffsetsTable {
         for DeletedOffsets { group, partitions } in deleted {
             match partitions {
                 Some(partitions) => self.remove(group, partitions),
-                None => {
-                    let all = self.group(group).map(|state| state.offsets.keys().copied().collect::<Vec<_>>());
-                    self.remove(group, &all.unwrap_or_default());
-                }
+                None => self.remove_group(group),
             }
         }
     }
@@ -133,13 +166,16 @@ impl GroupOffsetsTable {
         };
         self.bytes += committed.bytes();
         if let Some(state) = self.groups.get_mut(group) {
-            let before = Arc::make_mut(state).offsets.insert(write.of, committed);
-            self.bytes -= before.map_or(0, |before| before.bytes());
+            if let Some(before) = Arc::make_mut(state).offsets.insert(write.of, committed) {
+                self.bytes -= before.bytes();
+                return;
+            }
         } else {
             let state = GroupOffsetsState { offsets: BTreeMap::from([(write.of, committed)]) };
             self.groups.insert(group.to_owned(), Arc::new(state));
             self.bytes += GROUP_BYTES + group.len();
         }
+        self.by_topic.insert((write.of.topic, group.to_owned()));
     }
 
     /// Sets the commit time of all offsets of the selected groups.
@@ -150,36 +186,62 @@ impl GroupOffsetsTable {
         }
     }
 
+    /// Lets the retention time of a group's offsets begin no earlier than this.
+    pub(super) fn keep_from(&mut self, group: &str, from_ms: i64) {
+        for offset in self.groups.get_mut(group).into_iter().flat_map(|it| Arc::make_mut(it).offsets.values_mut()) {
+            offset.committed_ms = offset.committed_ms.max(from_ms);
+        }
+    }
+
+    fn remove_group(&mut self, group: &str) {
+        let all = self.group(group).map(|state| state.offsets.keys().copied().collect::<Vec<_>>());
+        self.remove(group, &all.unwrap_or_default());
+    }
+
     /// Removes offsets of a group, and the group itself if none are left.
     fn remove(&mut self, group: &str, partitions: &[TopicPartition]) {
         let Some(state) = self.groups.get_mut(group) else { return };
         let state = Arc::make_mut(state);
         let removed = partitions.iter().filter_map(|partition| state.offsets.remove(partition));
         self.bytes -= removed.map(|offset| offset.bytes()).sum::<usize>();
+        for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
+            if state.partitions_of(of_topic[0].topic).next().is_none() {
+                self.by_topic.remove(&(of_topic[0].topic, group.to_owned()));
+            }
+        }
         if state.offsets.is_empty() {
             self.groups.remove(group);
             self.bytes -= GROUP_BYTES + group.len();
         }
     }
 
-    /// Removes one offset, unless it was committed at or after that time.
-    pub(super) fn forget_idle(&mut self, group: &str, partition: TopicPartition, idle_since_ms: i64) {
-        if self.get(group, partition).is_none_or(|found| found.committed_ms >= idle_since_ms) {
-            return;
+    /// Removes the listed offsets, except those of existing topics that were committed at or after that time.
+    pub(super) fn apply_expire(&mut self, listed: &[(String, TopicPartition)], idle_since_ms: i64, topics: &Topics) {
+        for of_group in listed.chunk_by(|one, next| one.0 == next.0) {
+            let Some(state) = self.group(&of_group[0].0) else { continue };
+            let is_idle = |of: &TopicPartition| state.offsets.get(of).is_some_and(|it| it.committed_ms < idle_since_ms);
+            let gone = of_group.iter().map(|(_, of)| *of).filter(|of| is_idle(of) || topics.get(of.topic).is_none());
+            self.remove(&of_group[0].0, &gone.collect::<Vec<_>>());
         }
-        self.remove(group, &[partition]);
     }
 
-    /// Removes the offsets that `gone` selects, and the groups that are left empty.
-    pub(super) fn forget(&mut self, gone: impl Fn(&str, &TopicPartition, &CommittedOffset) -> bool) {
-        let gone_of = |(group, state): (&str, &GroupOffsetsState)| {
-            let gone = state.offsets.iter().filter(|(partition, offset)| gone(group, partition, offset));
-            let gone: Vec<TopicPartition> = gone.map(|(partition, _)| *partition).collect();
-            (!gone.is_empty()).then(|| (group.to_owned(), gone))
-        };
-        let touched: Vec<_> = self.iter().filter_map(gone_of).collect();
-        for (group, gone) in touched {
-            self.remove(&group, &gone);
+    /// Removes all offsets of the selected groups.
+    pub(super) fn forget_groups(&mut self, is_selected: impl Fn(&str) -> bool) {
+        let selected: Vec<String> = self.groups.keys().filter(|group| is_selected(group)).cloned().collect();
+        selected.iter().for_each(|group| self.remove_group(group));
+    }
+
+    /// Removes the offsets of deleted topics, group by group, until this much work is done.
+    pub(super) fn forget_topics(&mut self, topics: &[TopicId], mut work: usize) {
+        for topic in topics {
+            while work > 0
+                && let Some((_, group)) = self.by_topic.get_next(&(*topic, String::new())).filter(|it| it.0 == *topic)
+                && let Some(state) = self.group(group)
+            {
+                work = work.saturating_sub(GROUP_WORK + state.offsets.len());
+                let (group, gone) = (group.clone(), state.partitions_of(*topic).collect::<Vec<_>>());
+                self.remove(&group, &gone);
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::ages::after;
 use super::ordered::ordered;
 use crate::types::TopicPartition;
 
@@ -167,6 +168,18 @@ pub(crate) struct GroupsTable {
     /// Member changes of unfinished writes, by group.
     #[serde(deserialize_with = "ordered")]
     staged: imbl::OrdMap<Arc<str>, Vec<MemberChange>>,
+    /// State format 14 stores them.
+    #[serde(skip)]
+    pub(super) vacancies: Vacancies,
+}
+
+/// Since when groups have been empty. It is kept from feature level 4 on.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Vacancies {
+    /// The time of the level's rise or of a restore. Any group may have had members until then.
+    pub known_from_ms: Option<i64>,
+    #[serde(deserialize_with = "ordered")]
+    by_group: imbl::OrdMap<Arc<str>, i64>,
 }
 
 impl GroupsTable {
@@ -178,6 +191,27 @@ impl GroupsTable {
     /// Returns all groups, ordered by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &StoredGroup)> {
         self.groups.iter()
+    }
+
+    /// Returns the ids that follow `cursor`.
+    pub(crate) fn ids_after(&self, cursor: Option<Arc<str>>) -> impl Iterator<Item = &Arc<str>> {
+        self.groups.range::<_, Arc<str>>(after(cursor)).map(|(id, _)| id)
+    }
+
+    /// Returns the last time at which a group may have had a member, if one is known.
+    pub(crate) fn last_member_ms(&self, group: &str, now_ms: i64) -> Option<i64> {
+        match self.get(group).is_some_and(|stored| !stored.members.is_empty()) {
+            true => Some(now_ms),
+            false => self.vacancies.by_group.get(group).copied().max(self.vacancies.known_from_ms),
+        }
+    }
+
+    /// Notes the time of a change that has left a group empty.
+    pub(super) fn note_change(&mut self, group: &Arc<str>, now_ms: i64) {
+        match self.get(group).is_some_and(|stored| stored.members.is_empty()) {
+            true => self.vacancies.by_group.insert(group.clone(), now_ms),
+            false => self.vacancies.by_group.remove(group),
+        };
     }
 
     pub(crate) fn apply(&mut self, change: &GroupChange) {
@@ -206,6 +240,7 @@ impl GroupsTable {
     pub(super) fn apply_delete(&mut self, group: &str) {
         if self.get(group).is_some_and(|stored| stored.members.is_empty()) {
             self.groups.remove(group);
+            self.vacancies.by_group.remove(group);
         }
     }
 

@@ -13,6 +13,7 @@
 //! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
 //! and after KIP-890. `docs/transactions.md` describes them.
 
+pub(crate) mod ages;
 pub mod archive;
 pub(crate) mod arrivals;
 mod atomic;
@@ -193,7 +194,7 @@ impl Machine {
             Command::StampedFused(stamp, fused) => Outcome::Fused(self.apply_fused(at, *stamp, fused, effects)),
             Command::FusedForget(forget) => done(self.outbox.apply_forget(forget)),
             Command::RaiseFeatureLevel(level) => done(self.apply_feature_level(at, *level)),
-            Command::Group(change) => done(self.groups.apply(change)),
+            Command::Group(change) => done(self.apply_group_change(at.now_ms, change)),
             Command::Security(change) => done(Arc::make_mut(&mut self.security).apply(at.index, change)),
             Command::Archive(change) => done(self.apply_archive(at, change, effects)),
             Command::RaiseTieredOffsets(offsets) => done(self.apply_tiered_offsets(offsets)),

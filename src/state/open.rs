@@ -234,7 +234,7 @@ impl Machine {
                 let run = open.extend_run(to, base_offset, next_offset);
                 if is_commit {
                     run.first_offset = run.first_offset.max(ended.next_offset);
-                    self.producers.replace(at.now_ms, producer.producer_id, to, ended.sequences.clone());
+                    self.producers.replace(at.now_ms, producer.producer_id, to, &ended.sequences, &self.topics);
                 } else {
                     let row = AbortedRow {
                         producer_id: producer.producer_id,

@@ -133,6 +133,7 @@ impl Machine {
                 producer,
                 batch.to,
                 written(&sent, ProduceOutcome { log_append_time_ms, ..outcome }),
+                &self.topics,
             );
         }
         outcome

@@ -9,8 +9,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::ages::{Age, ByAge};
 use super::command::Gap;
 use super::ordered::ordered;
+use super::topics::Topics;
 use crate::types::record_batch::sequence_plus;
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicPartition};
 
@@ -19,6 +21,10 @@ pub const BATCHES_REMEMBERED: usize = 5;
 
 /// Sequences wrap, so those up to this far behind count as past and all others as future.
 pub const SEQUENCE_WINDOW: i32 = 1 << 30;
+
+/// About the memory of a producer with the first node of its tree, and of each of its partitions.
+const PRODUCER_BYTES: usize = 1_000;
+const PARTITION_BYTES: usize = 250;
 
 /// One remembered batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +183,8 @@ impl PartitionProducer {
                 self.forgotten_from = None;
             }
         }
+        // Most producers that linger have written one batch.
+        self.batches.reserve_exact(if self.batches.is_empty() { 1 } else { BATCHES_REMEMBERED - self.batches.len() });
         self.batches.push_back(batch);
         self.aborted = None;
         assert!(self.batches.len() <= BATCHES_REMEMBERED, "what is remembered is bounded");
@@ -204,20 +212,45 @@ impl PartitionProducer {
 pub struct Producer {
     /// Per partition.
     pub partitions: BTreeMap<TopicPartition, PartitionProducer>,
-    /// The epoch in which a transaction with unknown sequences was aborted. Partitions without state for that epoch
-    /// accept any first sequence.
+    /// The epoch in which a transaction with unknown sequences was aborted, or whose sequences have expired.
+    /// Partitions without state for that epoch accept any first sequence.
     pub unknown_epoch: Option<i16>,
     /// Wall clock of the last write, for expiry.
     pub last_used_ms: i64,
+}
+
+impl Producer {
+    /// Returns the estimated memory of its sequences.
+    pub(crate) fn bytes(&self) -> usize {
+        if self.partitions.is_empty() { 0 } else { PRODUCER_BYTES + PARTITION_BYTES * self.partitions.len() }
+    }
+
+    fn age(&self, producer_id: i64) -> Option<Age> {
+        (!self.partitions.is_empty()).then(|| Age::new(self.last_used_ms, producer_id))
+    }
+
+    /// Returns its state in a partition. Whenever their number has doubled, it drops those of deleted topics.
+    fn partition(&mut self, at: TopicPartition, epoch: i16, topics: &Topics) -> &mut PartitionProducer {
+        if self.partitions.len() >= 16 && self.partitions.len().is_power_of_two() && !self.partitions.contains_key(&at)
+        {
+            self.partitions.retain(|of, _| topics.get(of.topic).is_some());
+        }
+        self.partitions.entry(at).or_insert_with(|| PartitionProducer::starting(epoch))
+    }
 }
 
 /// The state of every producer id that has written, and the allocator of new ids.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Producers {
     #[serde(deserialize_with = "ordered")]
-    pub(super) by_id: imbl::OrdMap<i64, Arc<Producer>>,
+    by_id: imbl::OrdMap<i64, Arc<Producer>>,
     /// The next producer id to allocate.
     pub(super) next_producer_id: i64,
+    /// The producers that have sequences, and the memory of those. Both are derived when a checkpoint is loaded.
+    #[serde(skip)]
+    by_age: ByAge,
+    #[serde(skip)]
+    bytes: usize,
 }
 
 impl Producers {
@@ -264,46 +297,114 @@ impl Producers {
         ProducerIdAndEpoch { producer_id, epoch: 0 }
     }
 
-    pub(super) fn write(&mut self, now_ms: i64, by: ProducerIdAndEpoch, to: TopicPartition, batch: WrittenBatch) {
-        let producer = Arc::make_mut(self.by_id.entry(by.producer_id).or_default());
+    /// Returns the estimated memory of all sequences.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the producers with sequences that follow `cursor`, the longest idle first.
+    pub(crate) fn oldest(&self, cursor: Option<Age>) -> impl Iterator<Item = (Age, &Producer)> {
+        self.by_age.after(cursor).filter_map(|age| Some((age, self.get(age.producer_id)?)))
+    }
+
+    /// Derives what a checkpoint leaves out.
+    pub(super) fn index(&mut self) {
+        for (id, producer) in &self.by_id {
+            self.by_age.replace(None, producer.age(*id));
+            self.bytes += producer.bytes();
+        }
+    }
+
+    /// Changes a producer that is used at this time, and may be new.
+    fn edit(&mut self, now_ms: i64, producer_id: i64, change: impl FnOnce(&mut Producer)) {
+        let producer = Arc::make_mut(self.by_id.entry(producer_id).or_default());
+        let (age, bytes) = (producer.age(producer_id), producer.bytes());
         producer.last_used_ms = producer.last_used_ms.max(now_ms);
-        let state = producer.partitions.entry(to).or_insert_with(|| PartitionProducer::starting(by.epoch));
-        state.write(by.epoch, batch);
+        change(producer);
+        self.by_age.replace(age, producer.age(producer_id));
+        self.bytes = self.bytes - bytes + producer.bytes();
+    }
+
+    pub(super) fn remove(&mut self, producer_id: i64) {
+        if let Some(producer) = self.by_id.remove(&producer_id) {
+            self.by_age.replace(producer.age(producer_id), None);
+            self.bytes -= producer.bytes();
+        }
+    }
+
+    pub(super) fn write(
+        &mut self,
+        now_ms: i64,
+        by: ProducerIdAndEpoch,
+        to: TopicPartition,
+        batch: WrittenBatch,
+        topics: &Topics,
+    ) {
+        self.edit(now_ms, by.producer_id, |it| it.partition(to, by.epoch, topics).write(by.epoch, batch));
     }
 
     /// Replaces a producer's state in a partition.
-    pub(super) fn replace(&mut self, now_ms: i64, producer_id: i64, at: TopicPartition, state: PartitionProducer) {
-        let producer = Arc::make_mut(self.by_id.entry(producer_id).or_default());
-        producer.last_used_ms = producer.last_used_ms.max(now_ms);
-        producer.partitions.insert(at, state);
+    pub(super) fn replace(
+        &mut self,
+        now_ms: i64,
+        producer_id: i64,
+        at: TopicPartition,
+        state: &PartitionProducer,
+        topics: &Topics,
+    ) {
+        self.edit(now_ms, producer_id, |it| it.partition(at, state.epoch, topics).clone_from(state));
     }
 
-    pub(super) fn skip(&mut self, now_ms: i64, by: ProducerIdAndEpoch, at: TopicPartition, first: i32, last: i32) {
-        let producer = Arc::make_mut(self.by_id.entry(by.producer_id).or_default());
-        producer.last_used_ms = producer.last_used_ms.max(now_ms);
-        let state = producer.partitions.entry(at).or_insert_with(|| PartitionProducer::starting(by.epoch));
-        state.skip(by.epoch, first, last);
+    pub(super) fn skip(
+        &mut self,
+        now_ms: i64,
+        by: ProducerIdAndEpoch,
+        at: TopicPartition,
+        (first, last): (i32, i32),
+        topics: &Topics,
+    ) {
+        self.edit(now_ms, by.producer_id, |it| it.partition(at, by.epoch, topics).skip(by.epoch, first, last));
     }
 
     /// Records the abort of a transaction whose sequences are unknown, so that the next one may skip ahead.
     pub(super) fn skip_unknown(&mut self, now_ms: i64, by: ProducerIdAndEpoch) {
-        let producer = Arc::make_mut(self.by_id.entry(by.producer_id).or_default());
-        producer.last_used_ms = producer.last_used_ms.max(now_ms);
-        producer.unknown_epoch = Some(by.epoch);
-        for state in producer.partitions.values_mut().filter(|state| state.epoch == by.epoch) {
-            let expected = state.last_sequence().map_or(0, |last| sequence_plus(last, 1));
-            state.aborted = Some((expected, sequence_plus(expected, SEQUENCE_WINDOW)));
+        self.edit(now_ms, by.producer_id, |producer| {
+            producer.unknown_epoch = Some(by.epoch);
+            for state in producer.partitions.values_mut().filter(|state| state.epoch == by.epoch) {
+                let expected = state.last_sequence().map_or(0, |last| sequence_plus(last, 1));
+                state.aborted = Some((expected, sequence_plus(expected, SEQUENCE_WINDOW)));
+            }
+        });
+    }
+
+    fn of_epoch(&self, producer: ProducerIdAndEpoch) -> impl Iterator<Item = &PartitionProducer> {
+        let states = self.get(producer.producer_id).into_iter().flat_map(|known| known.partitions.values());
+        states.filter(move |state| state.epoch == producer.epoch)
+    }
+
+    /// Returns whether a transactional producer could go on after [`Self::clear`]. Its next sequences must be well
+    /// within the window from 0.
+    pub(super) fn may_clear(&self, current: ProducerIdAndEpoch) -> bool {
+        self.of_epoch(current).all(|state| state.last_sequence() < Some(SEQUENCE_WINDOW / 2))
+    }
+
+    /// Drops a transactional producer's sequences. If its epoch has used any, as under TV1, it may go on with any.
+    pub(super) fn clear(&mut self, current: ProducerIdAndEpoch) {
+        let has_written = self.may_skip(current) || self.of_epoch(current).next().is_some();
+        let last_used_ms = self.get(current.producer_id).map_or(0, |known| known.last_used_ms);
+        self.remove(current.producer_id);
+        if has_written {
+            self.skip_unknown(last_used_ms, current);
         }
     }
 
-    /// Removes all producers' state for deleted topics.
+    /// Removes all producers' state for deleted topics, as feature levels below 4 do.
     pub(super) fn forget_topics(&mut self, gone: impl Fn(&TopicPartition) -> bool) {
         let touched: Vec<i64> = self.iter().filter(|(_, p)| p.partitions.keys().any(&gone)).map(|(id, _)| id).collect();
         for id in touched {
-            let producer = Arc::make_mut(self.by_id.get_mut(&id).expect("it was just found"));
-            producer.partitions.retain(|partition, _| !gone(partition));
-            if producer.partitions.is_empty() && producer.unknown_epoch.is_none() {
-                self.by_id.remove(&id);
+            self.edit(i64::MIN, id, |producer| producer.partitions.retain(|partition, _| !gone(partition)));
+            if self.get(id).is_some_and(|left| left.partitions.is_empty() && left.unknown_epoch.is_none()) {
+                self.remove(id);
             }
         }
     }

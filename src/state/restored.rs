@@ -4,7 +4,7 @@
 //! its place in a group. Users, ACLs, quotas, settings, offsets, receipts and deduplication keys stay. A link is
 //! paused.
 
-use super::command::Effects;
+use super::command::{Effects, FeatureLevel};
 use super::configs::Configs;
 use super::{At, Machine};
 
@@ -16,21 +16,19 @@ impl Machine {
     /// in maintenance. The hidden partitions of spilled stages are released with the entry's other stage effects.
     pub(super) fn forget_old_clients(&mut self, at: At, effects: &mut Effects) {
         let transactions = &mut self.transactions;
-        let producer_ids: Vec<i64> = transactions.owned_producer_ids().map(|(id, _)| id).collect();
-        for producer_id in producer_ids {
-            transactions.disown(producer_id);
-            self.producers.by_id.remove(&producer_id);
-        }
         let ids: Vec<String> = transactions.iter().map(|(id, _)| id.to_owned()).collect();
         for id in ids {
-            // This frees the id's stage, chunks and grant too.
-            transactions.forget(&id);
+            // This frees the id's producer ids, stage, chunks and grant too.
+            transactions.forget(&id, &mut self.producers);
         }
         transactions.handed = Default::default();
         self.producers.next_producer_id += PRODUCER_ID_STEP;
         // Two restores of one backup must not give out the same ids either.
         self.draw_producer_ids(at);
         self.groups = Default::default();
+        if self.feature_level >= FeatureLevel::AGEING {
+            self.restart_group_retention(at.now_ms);
+        }
         self.outbox = Default::default();
         self.pause_link();
         self.apply_alter_configs(&[Configs::maintenance_change(None)], effects);
@@ -42,7 +40,7 @@ impl Machine {
 mod tests {
     use super::*;
     use crate::state::archive::ArchiveChange;
-    use crate::state::command::{Command, Entry, FeatureLevel, InitProducerId};
+    use crate::state::command::{Command, Entry, InitProducerId};
     use crate::state::groups::{GroupAction, GroupChange, GroupHeader};
     use crate::types::{LogIndex, Term};
 

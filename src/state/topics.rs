@@ -9,8 +9,9 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::Machine;
-use super::command::{Effects, NewPartitions, NewTopic, Outcome};
+use super::command::{Effects, FeatureLevel, NewPartitions, NewTopic, Outcome};
 use super::configs::Configs;
+use super::group_offsets::DELETION_WORK_MAX;
 use super::ordered::ordered;
 use super::partitions::Partition;
 use super::public_ids::PublicIds;
@@ -91,6 +92,28 @@ pub struct Topics {
     /// State format 13 stores them.
     #[serde(skip)]
     pub(super) public_ids: PublicIds,
+    /// Derived when a checkpoint is loaded.
+    #[serde(skip)]
+    pub(super) counts: Counts,
+}
+
+/// The partitions of all topics, and of the deduplicated ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Counts {
+    all: usize,
+    pub deduplicated: usize,
+}
+
+impl Counts {
+    fn add(&mut self, topic: &Topic) {
+        self.all += topic.partitions.len();
+        self.deduplicated += topic.settings.dedupe_header.as_ref().map_or(0, |_| topic.partitions.len());
+    }
+
+    fn subtract(&mut self, topic: &Topic) {
+        self.all -= topic.partitions.len();
+        self.deduplicated -= topic.settings.dedupe_header.as_ref().map_or(0, |_| topic.partitions.len());
+    }
 }
 
 fn metric_name(name: &str) -> String {
@@ -158,12 +181,27 @@ impl Topics {
         self.by_metric_name.get(&metric_name(name)).and_then(|id| self.by_id.get(id))
     }
 
-    pub(super) fn get_mut(&mut self, id: TopicId) -> Option<&mut Topic> {
-        self.by_id.get_mut(&id).map(Arc::make_mut)
+    /// Returns the number of partitions in the cluster.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.counts.all
+    }
+
+    /// Derives what a checkpoint leaves out.
+    pub(super) fn index(&mut self) {
+        self.by_id.values().for_each(|topic| self.counts.add(topic));
+    }
+
+    /// Changes a topic's settings or its number of partitions. Returns false if the topic does not exist.
+    fn edit(&mut self, id: TopicId, change: impl FnOnce(&mut Topic)) -> bool {
+        let Some(topic) = self.by_id.get_mut(&id).map(Arc::make_mut) else { return false };
+        self.counts.subtract(topic);
+        change(topic);
+        self.counts.add(topic);
+        true
     }
 
     pub(super) fn partition_mut(&mut self, of: TopicPartition) -> Option<&mut Partition> {
-        self.get_mut(of.topic)?.partitions.get_mut(usize::try_from(of.partition).ok()?)
+        Arc::make_mut(self.by_id.get_mut(&of.topic)?).partitions.get_mut(usize::try_from(of.partition).ok()?)
     }
 
     /// Creates each topic on its own. If two requests raced for a name, the second is refused here.
@@ -173,20 +211,17 @@ impl Topics {
         defaults: &TopicDefaults,
         effects: &mut Effects,
     ) -> Vec<Result<TopicId, Refusal>> {
-        let mut left = self.partitions_left();
-        topics.iter().map(|new| self.create_one(new, defaults, &mut left, effects)).collect()
+        topics.iter().map(|new| self.create_one(new, defaults, effects)).collect()
     }
 
-    /// Returns how many more partitions the cluster may have.
-    fn partitions_left(&self) -> usize {
-        PARTITIONS_MAX.saturating_sub(self.by_id.iter().map(|(_, topic)| topic.partitions.len()).sum())
+    fn check_room(&self, partitions: usize) -> Result<(), Refusal> {
+        if self.counts.all + partitions <= PARTITIONS_MAX { Ok(()) } else { Err(Refusal::PolicyViolation) }
     }
 
     fn create_one(
         &mut self,
         new: &NewTopic,
         defaults: &TopicDefaults,
-        left: &mut usize,
         effects: &mut Effects,
     ) -> Result<TopicId, Refusal> {
         if self.named(&new.name).is_some() || self.get(new.id).is_some() {
@@ -197,11 +232,12 @@ impl Topics {
         }
         let count =
             usize::try_from(new.partitions).ok().filter(|count| *count > 0).ok_or(Refusal::InvalidPartitions)?;
-        *left = left.checked_sub(count).ok_or(Refusal::PolicyViolation)?;
+        self.check_room(count)?;
         let configs: BTreeMap<String, String> = new.configs.iter().cloned().collect_tree();
         let settings = settings_of(&configs, defaults);
         let partitions = vec![Partition::default(); count];
         let topic = Topic { id: new.id, name: new.name.clone(), partitions, configs, settings };
+        self.counts.add(&topic);
         self.by_id.insert(new.id, Arc::new(topic));
         self.by_name.insert(new.name.clone(), new.id);
         self.by_metric_name.insert(metric_name(&new.name), new.id);
@@ -216,23 +252,24 @@ impl Topics {
         more: &[NewPartitions],
         effects: &mut Effects,
     ) -> Vec<Result<TopicId, Refusal>> {
-        let mut left = self.partitions_left();
-        more.iter().map(|more| self.grow_one(more, &mut left, effects)).collect()
+        more.iter().map(|more| self.grow_one(more, effects)).collect()
     }
 
-    fn grow_one(&mut self, more: &NewPartitions, left: &mut usize, effects: &mut Effects) -> Result<TopicId, Refusal> {
+    fn grow_one(&mut self, more: &NewPartitions, effects: &mut Effects) -> Result<TopicId, Refusal> {
         let known = self.get(more.topic).ok_or(Refusal::UnknownTopicOrPartition)?.partitions.len();
         let count = usize::try_from(more.count).ok().filter(|count| *count > known);
         let count = count.ok_or(Refusal::InvalidPartitions)?;
-        *left = left.checked_sub(count - known).ok_or(Refusal::PolicyViolation)?;
-        let topic = self.get_mut(more.topic).expect("it was just found");
-        topic.partitions.resize(count, Partition::default());
-        effects.created.push((more.topic, topic.name.clone(), more.count));
+        self.check_room(count - known)?;
+        self.edit(more.topic, |topic| {
+            topic.partitions.resize(count, Partition::default());
+            effects.created.push((more.topic, topic.name.clone(), more.count));
+        });
         Ok(more.topic)
     }
 
     fn remove(&mut self, id: TopicId) -> Result<TopicId, Refusal> {
         let topic = self.by_id.remove(&id).ok_or(Refusal::UnknownTopicId)?;
+        self.counts.subtract(&topic);
         self.public_ids.forget(id);
         self.by_name.remove(&topic.name);
         self.by_metric_name.remove(&metric_name(&topic.name));
@@ -246,21 +283,20 @@ impl Topics {
         let differs = |topic: &Topic| settings_of(&topic.configs, defaults) != topic.settings;
         let changed: Vec<TopicId> = self.by_id.iter().filter(|(_, topic)| differs(topic)).map(|(id, _)| *id).collect();
         for id in &changed {
-            let topic = self.get_mut(*id).expect("it was just listed");
-            topic.settings = settings_of(&topic.configs, defaults);
+            self.edit(*id, |topic| topic.settings = settings_of(&topic.configs, defaults));
         }
         changed
     }
 
     /// Sets or removes a setting. Returns false if the topic does not exist.
     pub(super) fn apply_config(&mut self, id: TopicId, name: &str, value: Option<&str>) -> bool {
-        let Some(topic) = self.get_mut(id) else { return false };
-        match value {
-            Some(value) => topic.configs.insert(name.to_owned(), value.to_owned()),
-            None => topic.configs.remove(name),
-        };
-        topic.settings = settings_of(&topic.configs, &topic.settings.defaults);
-        true
+        self.edit(id, |topic| {
+            match value {
+                Some(value) => topic.configs.insert(name.to_owned(), value.to_owned()),
+                None => topic.configs.remove(name),
+            };
+            topic.settings = settings_of(&topic.configs, &topic.settings.defaults);
+        })
     }
 }
 
@@ -295,15 +331,18 @@ impl Machine {
         }
     }
 
-    /// Deletes topics with their producer state, committed offsets and deduplication keys.
+    /// Deletes topics with their committed offsets and deduplication keys. A topic's id never returns, so from feature
+    /// level 4 on the producers' sequences are left to expiry.
     pub(super) fn apply_delete_topics(&mut self, ids: &[TopicId], effects: &mut Effects) -> Outcome {
         let results: Vec<_> = ids.iter().map(|id| self.topics.remove(*id)).collect();
         effects.deleted.extend(results.iter().flatten());
         if !effects.deleted.is_empty() {
-            // A set, because every partition of every producer and group is looked up in it.
             let gone: BTreeSet<TopicId> = effects.deleted.iter().copied().collect_tree();
-            self.producers.forget_topics(|partition| gone.contains(&partition.topic));
-            self.group_offsets.forget(|_, partition, _| gone.contains(&partition.topic));
+            let is_lazy = self.feature_level >= FeatureLevel::AGEING;
+            if !is_lazy {
+                self.producers.forget_topics(|partition| gone.contains(&partition.topic));
+            }
+            self.group_offsets.forget_topics(&effects.deleted, if is_lazy { DELETION_WORK_MAX } else { usize::MAX });
             self.dedupe.follow(&self.topics, &gone);
             gone.iter().for_each(|topic| self.transactions.stages.open.forget_topic(*topic));
             self.forget_mirrors(&effects.deleted);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::At;
+use super::ages::{Age, ByAge, after};
 pub use super::command::chunks_crc;
 use super::command::{Batch, InitProducerId, TxnBegin, TxnChunk};
 use super::ordered::ordered;
@@ -95,6 +96,10 @@ pub enum Phase {
 }
 
 impl TransactionalId {
+    fn age(&self) -> Age {
+        Age::new(self.last_used_ms, self.producer.producer_id)
+    }
+
     /// Returns the id's state, given that it has no transaction that can still commit. An open begin marker then means
     /// that its transaction was lost.
     pub fn ended(&self) -> Phase {
@@ -143,9 +148,15 @@ pub struct Transactions {
     pub(super) grants: imbl::OrdMap<String, Term>,
     #[serde(skip)]
     pub(super) epoch_max: EpochMax,
-    /// The bytes of the names in `by_id` and `by_producer_id`. Recomputed when a checkpoint is loaded.
+    /// The bytes of the names in `by_id` and `by_producer_id`. A checkpoint leaves out the fields from here on.
     #[serde(skip)]
     name_bytes: usize,
+    /// The current producer id of every transactional id.
+    #[serde(skip)]
+    by_age: ByAge,
+    /// The other producer ids, by transactional id.
+    #[serde(skip)]
+    earlier: imbl::OrdSet<(String, i64)>,
 }
 
 impl Transactions {
@@ -167,11 +178,24 @@ impl Transactions {
     /// Returns whether this is the current or previous producer id of a transactional id, and so must live as long as
     /// that id. Older producer ids, left behind by epoch overflow (every 6.5 s at 5,000 transactions/s), do expire.
     pub fn may_still_write(&self, producer_id: i64) -> bool {
-        let owner = self.owner_of(producer_id).and_then(|owner| self.get(owner));
-        owner.is_some_and(|id| {
-            id.producer.producer_id == producer_id
-                || id.previous.is_some_and(|previous| previous.producer_id == producer_id)
-        })
+        self.writer(producer_id).is_some()
+    }
+
+    /// Returns the transactional id of a producer id that may still write.
+    pub(crate) fn writer(&self, producer_id: i64) -> Option<(&str, &TransactionalId)> {
+        let owner = self.owner_of(producer_id)?;
+        let id = self.get(owner)?;
+        [Some(id.producer), id.previous].iter().flatten().any(|it| it.producer_id == producer_id).then_some((owner, id))
+    }
+
+    /// Returns the transactional ids that follow `cursor`, the longest idle first.
+    pub(crate) fn oldest(&self, cursor: Option<Age>) -> impl Iterator<Item = (Age, &str, &TransactionalId)> {
+        self.by_age.after(cursor).filter_map(|age| self.writer(age.producer_id).map(|(id, state)| (age, id, state)))
+    }
+
+    /// Returns the producer ids with exhausted epochs that follow `cursor`, each after its transactional id.
+    pub(crate) fn earlier_producer_ids(&self, cursor: Option<(String, i64)>) -> impl Iterator<Item = &(String, i64)> {
+        self.earlier.range(after(cursor))
     }
 
     /// Returns the open chunks of a stage.
@@ -204,27 +228,46 @@ impl Transactions {
         self.name_bytes
     }
 
-    /// Recomputes `name_bytes` after the ids were loaded.
-    pub(super) fn count_names(&mut self) {
-        let owners = self.by_producer_id.iter().map(|(_, owner)| owner.len());
-        self.name_bytes = self.by_id.iter().map(|(id, _)| id.len()).chain(owners).sum();
+    /// Derives what a checkpoint leaves out.
+    pub(super) fn index(&mut self) {
+        self.name_bytes = self.by_id.keys().chain(self.by_producer_id.values()).map(String::len).sum();
+        let mut current: Vec<Age> = self.by_id.values().map(|state| state.age()).collect();
+        current.sort_unstable_by_key(|age| age.producer_id);
+        let is_earlier = |id: &i64| current.binary_search_by_key(id, |age| age.producer_id).is_err();
+        let earlier = self.by_producer_id.iter().filter(|(id, _)| is_earlier(id));
+        self.earlier = earlier.map(|(id, owner)| (owner.clone(), *id)).collect();
+        current.into_iter().for_each(|age| self.by_age.replace(None, Some(age)));
     }
 
-    /// Assigns a producer id to a transactional id.
-    pub(super) fn own(&mut self, producer_id: i64, transactional_id: &str) {
-        self.name_bytes += transactional_id.len();
-        let before = self.by_producer_id.insert(producer_id, transactional_id.to_owned());
-        self.name_bytes -= before.map_or(0, |before| before.len());
+    /// Updates the indexes after a transactional id was added or changed.
+    fn follow(&mut self, transactional_id: &str, old: Option<Age>, new: Age) {
+        self.by_age.replace(old, Some(new));
+        if old.is_none_or(|old| old.producer_id != new.producer_id) {
+            self.earlier.extend(old.map(|old| (transactional_id.to_owned(), old.producer_id)));
+            self.name_bytes += transactional_id.len();
+            let before = self.by_producer_id.insert(new.producer_id, transactional_id.to_owned());
+            self.name_bytes -= before.map_or(0, |before| before.len());
+        }
     }
 
     /// Detaches a producer id from its transactional id.
     pub(super) fn disown(&mut self, producer_id: i64) {
-        self.name_bytes -= self.by_producer_id.remove(&producer_id).map_or(0, |owner| owner.len());
+        if let Some(owner) = self.by_producer_id.remove(&producer_id) {
+            self.name_bytes -= owner.len();
+            self.earlier.remove(&(owner, producer_id));
+        }
     }
 
-    /// Removes a transactional id. The caller must disown its producer ids.
-    pub(super) fn forget(&mut self, transactional_id: &str) {
-        self.name_bytes -= self.by_id.remove(transactional_id).map_or(0, |_| transactional_id.len());
+    /// Removes a transactional id with its producer ids.
+    pub(super) fn forget(&mut self, transactional_id: &str, producers: &mut Producers) {
+        let Some((name, state)) = self.by_id.remove_with_key(transactional_id) else { return };
+        self.name_bytes -= name.len();
+        self.by_age.replace(Some(state.age()), None);
+        let earlier = self.earlier.range((name, i64::MIN)..).take_while(|(owner, _)| owner == transactional_id);
+        for producer_id in earlier.map(|(_, id)| *id).chain([state.producer.producer_id]).collect::<Vec<_>>() {
+            self.disown(producer_id);
+            producers.remove(producer_id);
+        }
         self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
     }
@@ -266,10 +309,11 @@ impl Transactions {
             clean_term: at.term,
             last_used_ms: at.now_ms,
         };
-        if self.by_id.insert(transactional_id.clone(), Arc::new(state)).is_none() {
+        let (age, old) = (state.age(), self.by_id.insert(transactional_id.clone(), Arc::new(state)));
+        if old.is_none() {
             self.name_bytes += transactional_id.len();
         }
-        self.own(producer.producer_id, transactional_id);
+        self.follow(transactional_id, old.map(|old| old.age()), age);
         self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
         Ok(producer)
@@ -301,7 +345,10 @@ impl Transactions {
 
     pub(super) fn edit(&mut self, transactional_id: &str, change: impl FnOnce(&mut TransactionalId)) {
         let state = self.by_id.get_mut(transactional_id).expect("the caller found the id");
+        let old = state.age();
         change(Arc::make_mut(state));
+        let new = state.age();
+        self.follow(transactional_id, Some(old), new);
     }
 
     /// Opens a TV1 transaction. An open marker is never replaced, because it may be the only sign of a lost

@@ -31,7 +31,8 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicArchiveBehind", "KatomicArchiveBlocked", "KatomicStoreErrors", "KatomicRetentionPaused",
              "KatomicStoreMissingRecords", "KatomicLinkFallingBehind", "KatomicLinkOffsetsOld", "KatomicLinkStopped",
              "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged",
-             "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck"}
+             "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
+             "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused"}
 
 began = time.monotonic()
 

@@ -14,6 +14,7 @@
 mod admin;
 mod atomic;
 mod backup;
+mod budgets;
 mod bug_reports;
 mod bulk;
 mod changing;

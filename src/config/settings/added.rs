@@ -20,6 +20,11 @@ pub(crate) const REGISTRY_AUTHORIZATION: &str = "katomic.registry.authorization"
 /// Whether clients are kept from changing the schema registry's topic.
 pub(crate) const REGISTRY_PROTECTED: &str = "katomic.registry.topic.protected";
 
+/// The budget for the sequences of all producers.
+pub(crate) const PRODUCER_BYTES_MAX: &str = "katomic.producer.state.bytes.max";
+/// The budget for the number of transactional ids.
+pub(crate) const TXN_IDS_MAX: &str = "katomic.txn.ids.max";
+
 /// The settings of this file, as in the table of all others.
 pub(super) const TABLE: &[Row] = &[
     // A node repeats a request with a key by itself, which a shorter time would make unsafe.
@@ -30,9 +35,11 @@ pub(super) const TABLE: &[Row] = &[
     ("katomic.page.commits.bytes", |s| Long(&mut s.others.added.page_commits_bytes, 0..=1 << 30)),
     ("katomic.page.hosts", |s| Text(&mut s.others.added.page_hosts, 0..=4_096)),
     (PAGE_RECORDS, |s| Auto(&mut s.others.added.page_records)),
+    (PRODUCER_BYTES_MAX, |s| Long(&mut s.others.added.producer_bytes_max, 1 << 16..=1 << 40)),
     (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
     (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
     (REGISTRY_PROTECTED, |s| Flag(&mut s.others.added.registry_protected)),
+    (TXN_IDS_MAX, |s| Long(&mut s.others.added.txn_ids_max, 10..=1 << 30)),
     ("katomic.txn.restartable.id.prefixes", |s| Text(&mut s.others.added.restartable_id_prefixes, 0..=32_768)),
 ];
 
@@ -45,10 +52,12 @@ pub(crate) struct Added {
     pub page_commits_bytes: i64,
     pub page_hosts: String,
     pub page_records: Option<bool>,
+    pub producer_bytes_max: i64,
     pub registry_addr: String,
     pub registry_authorization: bool,
     pub registry_protected: bool,
     pub restartable_id_prefixes: String,
+    pub txn_ids_max: i64,
     pub txn_order: &'static str,
 }
 
@@ -61,10 +70,12 @@ impl Default for Added {
             page_commits_bytes: 32 << 20,
             page_hosts: String::new(),
             page_records: None,
+            producer_bytes_max: 256 << 20,
             registry_addr: String::new(),
             registry_authorization: false,
             registry_protected: true,
             restartable_id_prefixes: String::new(),
+            txn_ids_max: 1_000_000,
             txn_order: TXN_ORDERS[0],
         }
     }

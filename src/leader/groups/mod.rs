@@ -390,7 +390,9 @@ impl Groups {
             };
             self.shared.timers.note_expired(&self.shared.expelled[expelled_before..], cause);
         }
-        while let Some((since_ms, id)) = self.shared.empty.first().cloned() {
+        // The groups that a term has loaded are all due together. The timer is due again for the rest.
+        for _ in 0..limits::GROUP_WRITES_IN_FLIGHT_MAX {
+            let Some((since_ms, id)) = self.shared.empty.first().cloned() else { break };
             if since_ms.saturating_add(self.empty_retention_ms()) > now.mono_ms {
                 break;
             }
@@ -419,6 +421,11 @@ impl Groups {
     /// [`Groups::evict`].
     pub(in crate::leader) fn drain_expelled(&mut self) -> Vec<(Arc<str>, Arc<str>)> {
         std::mem::take(&mut self.shared.expelled)
+    }
+
+    /// Returns the number of groups, and their estimated memory.
+    pub(in crate::leader) fn usage(&self) -> (usize, usize) {
+        (self.table.len() + self.consumers.len(), self.shared.bytes)
     }
 
     /// Returns whether the group has members.

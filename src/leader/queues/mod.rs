@@ -244,6 +244,10 @@ impl Queues {
         machine.share_groups().get(id).is_some() || self.groups.get(id).is_some_and(Group::reserves_id)
     }
 
+    pub(crate) fn has_members(&self, id: &str) -> bool {
+        self.groups.get(id).is_some_and(|group| !group.members.is_empty())
+    }
+
     /// Returns the estimate of the memory of all groups.
     pub(crate) fn bytes(&self) -> usize {
         self.shared.bytes

@@ -2,6 +2,7 @@
 //!
 //! Each of `scripts/<topic>/*.txt` covers one rule or one ordering of events. [`player`] documents their commands.
 
+mod ageing;
 mod duplicates;
 pub(super) mod player;
 mod properties;
@@ -209,8 +210,8 @@ fn the_longest_idle_producers_expire_when_producer_partitions_exceed_the_limit()
         player.machine.producers().iter().map(|(id, producer)| (id, producer.partitions.len())).collect::<Vec<_>>()
     };
     assert_eq!(known(&player).len(), 27);
-    player.play("at +60000");
+    player.play("at +960000");
     player.play("apply");
-    // 1,080 partitions are 80 too many.
-    assert_eq!(known(&player), (2..27).map(|id| (id, 40)).collect::<Vec<_>>());
+    // Each takes 11,000 bytes, and nine tenths of the budget are 225,000.
+    assert_eq!(known(&player), (7..27).map(|id| (id, 40)).collect::<Vec<_>>());
 }

@@ -60,7 +60,7 @@ impl Transactions {
         if self.stage_mut(id).is_none() {
             let mut stage = Stage::new(old.producer, self.next_number(), cx.now, old.deadline_ms);
             (stage.gated, stage.skips_unknown, stage.steps) = (true, true, Some(Steps::default()));
-            self.entry(id).stage = Some(stage);
+            self.entry(id).stage = Some(Box::new(stage));
             self.list(id);
         }
         self.update(id, |stage| {

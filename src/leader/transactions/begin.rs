@@ -21,7 +21,7 @@ impl TransactionHandler<'_> {
             return self.begin_failed(cx, id, *refusal);
         }
         self.stats.raft_entries += 1;
-        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+        if let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Applied(index);
             stage.active_ms = cx.now.mono_ms;
             for (token, response) in std::mem::take(&mut stage.acks) {
@@ -36,7 +36,7 @@ impl TransactionHandler<'_> {
     /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
     /// it never began, or goes on as a logged one after an early Add request.
     pub fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
-        if let Some(stage) = self.transactions.entry(id).stage.as_mut() {
+        if let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Absent;
             for (token, _) in std::mem::take(&mut stage.acks) {
                 cx.reply(token, Response::Refused(refusal));
@@ -56,7 +56,7 @@ impl TransactionHandler<'_> {
 impl Transactions {
     /// Handles a marker that timed out. The id is blocked until the result is known or the term ends.
     pub fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
-        if let Some(stage) = self.entry(id).stage.as_mut() {
+        if let Some(stage) = self.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Unknown(ticket);
             for (token, _) in std::mem::take(&mut stage.acks) {
                 cx.reply(token, Response::Refused(Refusal::FateUnknown));

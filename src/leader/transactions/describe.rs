@@ -25,8 +25,8 @@ fn held(stage: &Stage) -> Held {
 impl Transactions {
     /// Handles ListTransactions.
     pub fn list_transactions(&self, cx: &mut EventContext<'_>, token: Token) {
-        let staged = self.by_id.iter();
-        let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_ref()?))));
+        let staged = self.staged();
+        let held = staged.filter_map(|(id, transaction)| Some((id.clone(), held(transaction.stage.as_deref()?))));
         let listed = ListedTransactions { known: cx.machine.transactions().clone(), held: held.collect_tree() };
         cx.reply(token, Response::Transactions(Box::new(listed)));
     }
@@ -35,7 +35,7 @@ impl Transactions {
     pub fn describe_transactions(&self, cx: &mut EventContext<'_>, token: Token, ids: &[Arc<str>]) {
         let one = |id: &Arc<str>| {
             let state = cx.machine.transactions().get(id)?;
-            let stage = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+            let stage = self.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
             let standing = standing(state, stage.map(held));
             let open = stage.filter(|_| standing.phase == Phase::Ongoing);
             let partitions = open.map(|stage| stage.partitions().into_iter().collect()).unwrap_or_default();

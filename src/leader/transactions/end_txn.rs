@@ -82,7 +82,7 @@ impl TransactionHandler<'_> {
         caller: &Caller,
         request: &EndTxn,
     ) -> Verdict {
-        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
         let tv2 = request.version >= END_TXN_TV2;
         if let Some(stage) = stage.filter(|stage| stage.is_live()) {
             if !request.commit || stage.is_whole() {
@@ -127,7 +127,7 @@ impl TransactionHandler<'_> {
         let is_busy = self.stage_handler().note_end(cx, id, caller, request.commit);
         let is_restartable = !bump && self.transactions.is_restartable(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
-        let stage = transaction.stage.as_ref();
+        let stage = transaction.stage.as_deref();
         // An in-memory TV2 transaction has its grant already, and keeps it. A TV1 grant ends with each transaction.
         let grants = is_busy && (is_restartable || bump && stage.is_some_and(|stage| stage.steps.is_some()));
         let mut held = Vec::new();
@@ -162,7 +162,7 @@ impl TransactionHandler<'_> {
         let kind = PendingEndKind::End { producer: request.producer, commit: request.commit, bump };
         let pending_end =
             PendingEndTxn { ticket, kind, waiters: vec![token], held, proposed_ms: cx.now.mono_ms, unknown: false };
-        self.transactions.entry(id).pending_end = Some(pending_end);
+        self.transactions.entry(id).pending_end = Some(Box::new(pending_end));
     }
 
     /// Removes duplicates from a commit, and returns the keys that it stores.
@@ -265,7 +265,7 @@ impl Transactions {
     }
 
     /// Takes the EndTxn or InitProducerId in flight, if it has this ticket.
-    pub fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<PendingEndTxn> {
+    pub fn take_pending_end(&mut self, id: &str, ticket: Ticket) -> Option<Box<PendingEndTxn>> {
         let transaction = self.by_id.get_mut(id)?;
         transaction.pending_end.take_if(|pending_end| pending_end.ticket == ticket)
     }

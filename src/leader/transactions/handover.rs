@@ -58,7 +58,7 @@ impl StageHandler<'_> {
     /// Proposes the list of transactions that the log does not have. A list too long for an entry is left out, which
     /// has the effect of a crash.
     fn list_open(&mut self, cx: &mut EventContext<'_>) {
-        let stages = self.transactions.by_id.iter().filter_map(|(id, txn)| Some((id, txn.stage.as_ref()?)));
+        let stages = self.transactions.staged().filter_map(|(id, txn)| Some((id, txn.stage.as_deref()?)));
         let lost = stages.filter(|(_, stage)| !stage.is_logged());
         let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
         let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
@@ -92,7 +92,7 @@ impl Transactions {
     pub fn is_drained(&self) -> bool {
         let is_aborted = |id: &Arc<str>| {
             let transaction = self.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
-            transaction.and_then(|transaction| transaction.stage.as_ref()).is_some_and(|stage| !stage.is_live())
+            transaction.and_then(|transaction| transaction.stage.as_deref()).is_some_and(|stage| !stage.is_live())
         };
         self.by_number.values().filter_map(|id| self.live(id)).all(Stage::is_logged)
             && self.placement.granted.iter().all(is_aborted)

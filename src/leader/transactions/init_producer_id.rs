@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use super::stages::StageHandler;
 use super::{PendingEndKind, PendingEndTxn};
-use crate::config::limits;
 use crate::leader::EventContext;
 use crate::leader::groups::offsets::Fetches;
 use crate::leader::proposals::{Proposals, Purpose};
@@ -39,12 +38,6 @@ impl StageHandler<'_> {
         if !(1..=self.settings.transaction_max_timeout_ms).contains(&request.timeout_ms) {
             return cx.reply(token, Response::Refused(Refusal::InvalidTransactionTimeout));
         }
-        let transactions = cx.machine.transactions();
-        let full = transactions.len() >= limits::TRANSACTIONAL_IDS_MAX
-            || transactions.name_bytes() + id.len() > limits::TRANSACTIONAL_ID_BYTES_MAX;
-        if full && transactions.get(id).is_none() {
-            return cx.reply(token, Response::Refused(Refusal::Overloaded));
-        }
         let command = command::InitProducerId {
             transactional_id: Some(id.to_string()),
             timeout_ms: request.timeout_ms,
@@ -54,7 +47,7 @@ impl StageHandler<'_> {
         let transaction = self.transactions.entry(id);
         let (kind, waiters, proposed_ms) = (PendingEndKind::Init, vec![token], cx.now.mono_ms);
         transaction.pending_end =
-            Some(PendingEndTxn { ticket, kind, waiters, held: Vec::new(), proposed_ms, unknown: false });
+            Some(Box::new(PendingEndTxn { ticket, kind, waiters, held: Vec::new(), proposed_ms, unknown: false }));
         transaction.activity.reset();
         self.transactions.stop_clock(id);
     }
@@ -67,7 +60,7 @@ impl StageHandler<'_> {
         outcome: &Outcome,
     ) -> (Fetches, Response) {
         let Outcome::ProducerId(result) = outcome else { unreachable!("InitProducerId has a ProducerId outcome") };
-        let stage = self.transactions.entry(id).stage.as_ref();
+        let stage = self.transactions.entry(id).stage.as_deref();
         let fetches = match *result {
             Ok(producer) if stage.is_none_or(|stage| stage.producer != producer) => {
                 // As in Kafka, this aborts the open transaction. One that the broker aborted is already counted.

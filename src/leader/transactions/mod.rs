@@ -87,10 +87,10 @@ struct Queued {
 /// One transactional id in this term.
 #[derive(Debug, Default)]
 struct Transaction {
-    /// The open transaction, live or aborted.
-    pub stage: Option<Stage>,
+    /// The open transaction, live or aborted. It is boxed, because most ids of a long term are idle.
+    pub stage: Option<Box<Stage>>,
     /// The EndTxn or InitProducerId in flight.
-    pub pending_end: Option<PendingEndTxn>,
+    pub pending_end: Option<Box<PendingEndTxn>>,
     /// Requests that wait for a proposal, in arrival order.
     pub queue: VecDeque<Queued>,
     /// The producer id and epoch after the last EndTxn or InitProducerId of this term. Used to detect late TV1
@@ -111,18 +111,18 @@ impl Transaction {
             matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(Steps::is_in_doubt)
         };
         self.pending_end.as_ref().is_some_and(|pending_end| pending_end.unknown)
-            || self.stage.as_ref().is_some_and(is_unknown)
+            || self.stage.as_deref().is_some_and(is_unknown)
     }
 
     /// Counts the requests that wait in the queue, for the EndTxn in flight, or for a step.
     fn waiting(&self) -> usize {
         let end = self.pending_end.as_ref().map_or(0, |end| end.waiters.len());
-        self.queue.len() + end + self.stage.as_ref().map_or(0, Stage::awaits_steps)
+        self.queue.len() + end + self.stage.as_deref().map_or(0, Stage::awaits_steps)
     }
 
     /// Returns the stage, if it may still commit.
     pub fn live(&self) -> Option<&Stage> {
-        self.stage.as_ref().filter(|stage| stage.is_live())
+        self.stage.as_deref().filter(|stage| stage.is_live())
     }
 }
 
@@ -133,6 +133,8 @@ impl Transaction {
 pub(super) struct Transactions {
     /// By transactional id.
     by_id: BTreeMap<Arc<str>, Transaction>,
+    /// The ids that have a stage, live or aborted.
+    staged: BTreeSet<Arc<str>>,
     /// Live stages by order of opening.
     by_number: BTreeMap<u64, Arc<str>>,
     /// (deadline, number) of the live stages, except those whose EndTxn is in flight.
@@ -178,7 +180,13 @@ impl Transactions {
         self.rehearsals.remove(id);
         if !self.is_in_use(id) && self.by_id.get(id).is_some_and(|transaction| transaction.queue.is_empty()) {
             self.by_id.remove(id);
+            self.staged.remove(id);
         }
+    }
+
+    /// Returns the ids that have a stage.
+    fn staged(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
+        self.staged.iter().filter_map(|id| self.by_id.get_key_value(id))
     }
 
     /// Returns the number for a new stage.
@@ -199,12 +207,12 @@ impl Transactions {
 
     /// Returns the id's stage, for changes that leave its usage as it is.
     pub fn stage_mut(&mut self, id: &str) -> Option<&mut Stage> {
-        self.by_id.get_mut(id)?.stage.as_mut()
+        self.by_id.get_mut(id)?.stage.as_deref_mut()
     }
 
     /// Changes the id's stage and updates the total usage.
     pub fn update<T>(&mut self, id: &str, change: impl FnOnce(&mut Stage) -> T) -> Option<T> {
-        let stage = self.by_id.get_mut(id)?.stage.as_mut()?;
+        let stage = self.by_id.get_mut(id)?.stage.as_deref_mut()?;
         let before = stage.usage();
         self.by_principal.remove(stage);
         let result = change(stage);
@@ -227,7 +235,9 @@ impl Transactions {
 
     /// Sets the promotion timer of a stage that has none.
     pub fn check_promotion_at(&mut self, id: &str, check_ms: u64) {
-        let Some(stage) = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut()) else { return };
+        let Some(stage) = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut()) else {
+            return;
+        };
         stage.promotion_check_ms = Some(check_ms);
         self.promotions.insert((check_ms, stage.number));
     }
@@ -253,8 +263,9 @@ impl Transactions {
         self.deadlines.extend(stage.map(|stage| (stage.deadline_ms, stage.number)));
     }
 
-    /// Puts a live stage into every index.
+    /// Puts a new stage into the indexes.
     pub fn list(&mut self, id: &Arc<str>) {
+        self.staged.insert(id.clone());
         let Some(stage) = self.by_id.get(id).and_then(Transaction::live) else { return };
         self.by_number.insert(stage.number, id.clone());
         self.deadlines.insert((stage.deadline_ms, stage.number));
@@ -267,7 +278,7 @@ impl Transactions {
 
     /// Removes a stage from every index. Call this before its data is dropped.
     pub fn unlist(&mut self, id: &str) {
-        let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_ref()) else { return };
+        let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_deref()) else { return };
         self.by_number.remove(&stage.number);
         self.deadlines.remove(&(stage.deadline_ms, stage.number));
         if let Some(check_ms) = stage.promotion_check_ms {

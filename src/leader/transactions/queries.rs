@@ -25,7 +25,7 @@ impl Transactions {
     /// Returns when the oldest live stage was opened (monotonic ms).
     pub fn oldest_opened_ms(&self) -> Option<u64> {
         let oldest = self.by_id.get(self.by_number.values().next()?)?;
-        oldest.stage.as_ref().map(|stage| stage.opened_ms)
+        oldest.stage.as_deref().map(|stage| stage.opened_ms)
     }
 
     /// Returns when the next timeout, promotion, sweep of grants or drain is due (monotonic ms).
@@ -37,6 +37,11 @@ impl Transactions {
     /// Returns whether the id has a live stage, or an EndTxn or InitProducerId in flight.
     pub fn is_in_use(&self, id: &str) -> bool {
         self.by_id.get(id).is_some_and(|transaction| transaction.live().is_some() || transaction.pending_end.is_some())
+    }
+
+    /// Returns whether the id has a stage, live or aborted.
+    pub fn has_stage(&self, id: &str) -> bool {
+        self.staged.contains(id)
     }
 
     /// Returns whether a proposal of the id timed out and its result is still unknown.

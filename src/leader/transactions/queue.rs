@@ -87,6 +87,9 @@ impl TransactionHandler<'_> {
         }
         match request {
             Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
+            Request::InitProducerId(_) if !self.expiry.admits_id(cx, self.transactions, id) => {
+                cx.reply(token, Response::Refused(Refusal::Overloaded));
+            }
             Request::InitProducerId(init) => self.stage_handler().init_transactional(cx, id, token, &init),
             Request::AddPartitionsToTxn(add) => self.add_partitions(cx, id, caller, token, add),
             Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
@@ -150,7 +153,7 @@ impl Transactions {
     /// Returns whether a request must wait for a proposal in flight.
     fn must_wait(&self, machine: &Machine, id: &str, request: &Request) -> bool {
         let Some(transaction) = self.by_id.get(id) else { return false };
-        let stage = transaction.stage.as_ref();
+        let stage = transaction.stage.as_deref();
         let is_beginning = stage.is_some_and(|stage| matches!(stage.begin, Begin::Proposed(_)));
         transaction.pending_end.is_some()
             || match request {

@@ -63,7 +63,7 @@ impl Transactions {
     fn aborting<'a>(&'a self, group: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Transaction, &'a Steps)> {
         self.by_group.get(group).into_iter().flatten().filter_map(|id| {
             let transaction = self.by_id.get(id)?;
-            let stage = transaction.stage.as_ref().filter(|stage| !stage.is_live())?;
+            let stage = transaction.stage.as_deref().filter(|stage| !stage.is_live())?;
             Some((id, transaction, stage.steps.as_ref()?))
         })
     }
@@ -123,7 +123,7 @@ impl StageHandler<'_> {
             let deadline_ms = old.as_ref().map_or(cx.now.mono_ms + timeout_ms, |old| old.deadline_ms);
             let mut stage = Stage::new(replicated.producer, self.transactions.next_number(), cx.now, deadline_ms);
             stage.recover(cx.machine, id, replicated);
-            self.transactions.entry(id).stage = Some(stage);
+            self.transactions.entry(id).stage = Some(Box::new(stage));
             self.transactions.list(id);
         }
         if let Some(old) = old {
@@ -267,10 +267,10 @@ impl StageHandler<'_> {
     pub fn write_again(&mut self, cx: &mut EventContext<'_>) {
         self.declare_staging(cx);
         let is_lost = |transaction: &Transaction| {
-            let steps = transaction.stage.as_ref().and_then(|stage| stage.steps.as_ref());
+            let steps = transaction.stage.as_deref().and_then(|stage| stage.steps.as_ref());
             steps.is_some_and(|steps| !steps.is_writing() && steps.owes_abort()) && transaction.pending_end.is_none()
         };
-        let lost = self.transactions.by_id.iter().filter(|(_, transaction)| is_lost(transaction));
+        let lost = self.transactions.staged().filter(|(_, transaction)| is_lost(transaction));
         let capacity = limits::PROPOSALS_IN_FLIGHT_MAX.saturating_sub(self.proposals.len());
         let ids: Vec<Arc<str>> = lost.map(|(id, _)| id.clone()).take(capacity).collect();
         ids.iter().for_each(|id| self.write_step(cx, id));

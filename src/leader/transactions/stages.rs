@@ -24,7 +24,7 @@ pub(in crate::leader) struct StageHandler<'a> {
 impl StageHandler<'_> {
     /// Acknowledges a staged request: at once, when the begin marker is applied, or when the log has what it staged.
     pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
-        let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_mut());
+        let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut());
         match stage {
             Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
             Some(stage) if matches!(stage.begin, Begin::Proposed(_)) => {
@@ -42,12 +42,13 @@ impl StageHandler<'_> {
     }
 
     /// Removes the stage of a transaction that has ended or never began.
-    pub(super) fn close_stage(&mut self, id: &str) -> Option<Stage> {
+    pub(super) fn close_stage(&mut self, id: &str) -> Option<Box<Stage>> {
         if self.transactions.by_id.get(id)?.live().is_some() {
             self.transactions.unlist(id);
         }
         self.transactions.free_aborted_offsets(id);
         let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
+        self.transactions.staged.remove(id);
         self.admission.ended(stage.producer.producer_id);
         Some(stage)
     }

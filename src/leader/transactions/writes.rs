@@ -204,7 +204,7 @@ impl TransactionHandler<'_> {
     /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
     /// response waits until the log shows it as open.
     fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
-        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
         if stage.is_some_and(|stage| stage.steps.is_some()) {
             self.stage_handler().acknowledge(cx, id, token, response);
         } else {
@@ -230,7 +230,7 @@ impl TransactionHandler<'_> {
         }
         self.open_stage(cx, id, txn_caller)?;
         check_size(cx.machine, at, batch, self.settings.message_max_bytes)?;
-        let Some(stage) = self.transactions.entry(id).stage.as_mut() else { unreachable!("opened above") };
+        let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() else { unreachable!("opened above") };
         // librdkafka treats an ack as covering all earlier batches, and would commit without any that were refused.
         if stage.begins_in_the_unknown(cx.machine, at, batch)
             && !self.produces.admission.may_begin_staged(cx.now.mono_ms, at, batch)
@@ -294,7 +294,7 @@ impl TransactionHandler<'_> {
     /// that appends makes it a logged one.
     fn open_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, txn_caller: TxnCaller) -> Result<(), Refusal> {
         let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
-        let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_ref());
+        let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
         if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
             if self.expiry.expiring.contains(id) {
                 return Err(Refusal::Overloaded);
@@ -319,7 +319,7 @@ impl TransactionHandler<'_> {
                 stage.steps = Some(Steps::default());
             }
             let promotion_ms = self.transactions.promotion_ms(&stage).filter(|_| !lost);
-            self.transactions.entry(id).stage = Some(stage);
+            self.transactions.entry(id).stage = Some(Box::new(stage));
             self.transactions.list(id);
             if let Some(check_ms) = promotion_ms {
                 self.transactions.check_promotion_at(id, check_ms);
@@ -330,7 +330,7 @@ impl TransactionHandler<'_> {
             self.transactions.begin_promotion(id);
         }
         let has_grant = txn_caller.tv1 && self.transactions.has_tv1_grant(cx, id);
-        let stage = self.transactions.entry(id).stage.as_mut().expect("opened above");
+        let stage = self.transactions.entry(id).stage.as_deref_mut().expect("opened above");
         if txn_caller.tv1 && !stage.gated {
             stage.gated = true;
             // A logged stage needs no begin marker: its steps show that it was open.
@@ -365,7 +365,7 @@ impl Transactions {
         let Some(transaction) = self.by_id.get(id) else { return false };
         // An aborted stage has forgotten what was added. It stores nothing, so any request may join it.
         let joins = |stage: &Stage| !stage.is_live() && stage.producer == producer || added(stage);
-        transaction.handled == Some(producer) && !transaction.stage.as_ref().is_some_and(joins)
+        transaction.handled == Some(producer) && !transaction.stage.as_deref().is_some_and(joins)
     }
 }
 

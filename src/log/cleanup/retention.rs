@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::budgets::BudgetLog;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::log::raft::replica::Replica;
 use crate::log::sequencer::{DiskStatus, Sequencer};
@@ -43,11 +44,12 @@ impl DiskLog {
 
 /// Applies retention every `every`, at once after a retention setting changed, and every few seconds on a full disk.
 pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Duration) {
-    let (mut ran, mut disk_log) = (Instant::now(), DiskLog::default());
+    let (mut ran, mut disk_log, mut budget_log) = (Instant::now(), DiskLog::default(), BudgetLog::default());
     loop {
         tokio::time::sleep(every.min(POLL_EVERY)).await;
         let disk = sequencer.disk_status();
         disk_log.write(disk);
+        budget_log.write(&sequencer);
         let interval = if disk.is_full { every.min(WHILE_FULL_EVERY) } else { every };
         if !sequencer.take_retention_change() && ran.elapsed() < interval {
             continue;
@@ -70,8 +72,8 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
 
 /// Returns the partitions of all topics whose settings match.
 pub fn partitions_where(replica: &Replica, is_so: impl Fn(&TopicSettings) -> bool) -> Vec<TopicPartition> {
-    let machine = replica.read();
-    let topics = machine.topics().iter().filter(|topic| is_so(&topic.settings));
+    let all = replica.read().topics().clone();
+    let topics = all.iter().filter(|topic| is_so(&topic.settings));
     let partitions = topics.flat_map(|topic| (0..).zip(&topic.partitions).map(|(number, _)| (topic.id, number)));
     partitions.map(|(topic, partition)| TopicPartition { topic, partition }).collect()
 }

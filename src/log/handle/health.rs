@@ -56,6 +56,9 @@ impl Log {
         gauge!("katomic_feature_level_supported").set(levels.supported.0);
         gauge!("katomic_txn_stuck_producers").set(self.stuck_producers().len() as f64);
         self.node.sequencer.publish_staging_metrics();
+        crate::log::cleanup::budgets::publish_metrics(&self.node.sequencer);
+        gauge!("katomic_longest_step_seconds", "step" => "decide").set(self.node.sequencer.longest_event.seconds());
+        gauge!("katomic_longest_step_seconds", "step" => "apply").set(self.node.replica.longest_apply.seconds());
         LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
         gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let (writers, window_bytes) = self.node.sequencer.writers();
@@ -75,6 +78,7 @@ impl Log {
 /// Registers the help texts of all metrics of the log.
 pub(crate) fn describe_metrics() {
     archive::describe_metrics();
+    crate::log::cleanup::budgets::describe_metrics();
     peers::catch_up::describe_metrics();
     peers::cross_check::status::describe_metrics();
     peers::describe_metrics();

@@ -10,6 +10,7 @@ pub(super) mod executor;
 pub mod lease;
 pub(super) mod log_hash;
 pub mod log_store;
+pub(super) mod longest_step;
 pub(crate) mod recent;
 pub mod replica;
 pub mod types;

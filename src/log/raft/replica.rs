@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::commits::CommitRing;
 use super::log_hash::LogHash;
+use super::longest_step::LongestStep;
 use super::types::{LogId, RaftEntry, StoredMembership, TypeConfig, index_and_term, log_id};
 use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
 use crate::os::Instant;
@@ -35,6 +36,8 @@ pub struct Replica {
     /// Extended inside the machine's write lock, like the membership.
     log_hash: Mutex<LogHash>,
     pub(in crate::log) commits: CommitRing,
+    /// It includes the wait for the readers of the state.
+    pub(in crate::log) longest_apply: LongestStep,
     /// Only openraft's test suite applies entries that are not consecutive.
     pub(in crate::log) allows_gaps: bool,
 }
@@ -48,8 +51,8 @@ impl Replica {
             segments.publish(index);
         }
         let (machine, membership) = (RwLock::new(machine), Mutex::new(membership));
-        let (log_hash, commits) = Default::default();
-        Self { machine, segments, membership, log_hash, commits, allows_gaps: false }
+        let (log_hash, commits, longest_apply) = Default::default();
+        Self { machine, segments, membership, log_hash, commits, longest_apply, allows_gaps: false }
     }
 
     /// Locks the state for reading, which blocks apply. Never take this lock twice in one thread.
@@ -112,7 +115,9 @@ impl Replica {
         let mut touched = Vec::new();
         while items.peek().is_some() {
             touched.clear();
+            let began_us = crate::log::clock::boot_us();
             self.apply_held(&mut items, &mut touched);
+            self.longest_apply.ended(began_us);
             released(&touched);
             self.segments.changes().set_unannounced(&[]);
         }

@@ -21,6 +21,7 @@ use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
+use super::raft::longest_step::LongestStep;
 use super::raft::types::TypeConfig;
 use crate::leader::request::{Response, Token};
 use crate::leader::{Action, Leader, Ticket};
@@ -98,6 +99,7 @@ pub struct Sequencer {
     refused_bytes: AtomicU64,
     /// A copy of [`Admission::read_ahead_bytes`], which connections read without the mutex.
     read_ahead_bytes: AtomicU64,
+    pub(super) longest_event: LongestStep,
 }
 
 struct State {
@@ -203,6 +205,7 @@ impl Sequencer {
             feature_check: Notify::new(),
             refused_bytes: AtomicU64::new(0),
             read_ahead_bytes: AtomicU64::new(u64::MAX),
+            longest_event: LongestStep::default(),
         })
     }
 
@@ -269,7 +272,7 @@ impl Sequencer {
     fn event(self: &Arc<Self>, state: &mut State, decide: impl FnOnce(&mut Leader, &Machine, Now) -> Vec<Action>) {
         let _guard = AbortOnPanic;
         let machine = self.replica.read();
-        let now = self.clock.now();
+        let (now, began_us) = (self.clock.now(), super::clock::boot_us());
         let options = (std::mem::take(&mut state.handling), state.pass.take());
         self.deliver_results(state, &machine, now);
         self.start_term_if_due(state, &machine, now);
@@ -282,12 +285,14 @@ impl Sequencer {
         drop(machine);
         self.send_group_if_due(state);
         self.release(state, now);
-        state.aborts.write(now.mono_ms, &state.leader.take_aborts());
-        state.events.write(now.mono_ms, &state.leader.take_expired_members());
+        let (aborts, expired_members) = state.leader.take_events();
+        state.aborts.write(now.mono_ms, &aborts);
+        state.events.write(now.mono_ms, &expired_members);
         if let Some(drained) = state.draining.as_ref().filter(|_| state.leader.is_drained()) {
             drained.notify_one();
         }
         self.rearm(state);
+        self.longest_event.ended(began_us);
     }
 
     fn deliver_results(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {

@@ -2,6 +2,7 @@
 
 use super::Sequencer;
 use super::in_flight::WriteLatency;
+use crate::leader::cleanup::expiry::budgets::{Pressure, Usage};
 use crate::leader::queues::Queues;
 use crate::leader::request::{Client, MemberRef};
 use crate::leader::{GroupCounts, LeaderStats, LoggedReason, OutboxStats, RetentionLimits};
@@ -25,6 +26,10 @@ impl Sequencer {
 
     pub(in crate::log) fn logged_reason(&self, transactional_id: &str) -> Option<LoggedReason> {
         self.state.lock().leader.logged_reason(transactional_id)
+    }
+
+    pub(in crate::log) fn budgets(&self) -> (Vec<Usage>, Pressure) {
+        self.state.lock().leader.budgets(&self.replica.read())
     }
 
     /// Returns the leader's counters.

@@ -160,7 +160,7 @@ async fn a_released_checkpoint_with_an_open_chunked_transaction_is_loaded() {
     assert!(!node.commits("lost").await, "its last record was in the old leader's memory");
     node.assert_history(&[]);
     node.stop().await;
-    assert_eq!(checkpoint_formats(&disk).1, 6);
+    assert_eq!(checkpoint_formats(&disk).1, 14, "its group is older than feature level 4");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -137,7 +137,8 @@ fn a_member_whose_heartbeat_is_queued_is_not_expelled() {
 
 #[test]
 fn a_commit_of_many_bytes_waits_for_its_turn_and_stays_one_entry() {
-    let mut stage = Stage::build(LeaderSettings { entry_bytes_max: 1 << 20, ..settings() }, [Staging::Auto; NODES]);
+    let mut stage =
+        Stage::build(LeaderSettings { entry_bytes_max: 1 << 20, ..settings() }, [Staging::Auto; NODES], None);
     let (conn, at) = (stage.open(0), stage.at(0));
     let mut pair = stage.init(conn, "x", None);
     for _ in 0..3 {

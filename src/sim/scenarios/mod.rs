@@ -1,6 +1,7 @@
 //! Scenarios: fixed schedules of events, each of which breaks a build that lacks one rule. Delays are constant, only
 //! one node may stand for election, and the scenario cuts links and holds connections itself.
 
+mod budgets;
 mod bulk;
 mod duplicates;
 mod epochs;
@@ -50,7 +51,7 @@ impl Stage {
 
     /// The same, where each node stages in its own way.
     fn staging(staging: [Staging; NODES]) -> Self {
-        Self::build(settings(), staging)
+        Self::build(settings(), staging, None)
     }
 
     /// The same, where ids that are unused for so long expire.
@@ -60,13 +61,14 @@ impl Stage {
             transactional_id_expiration_ms: after_ms,
             ..settings()
         };
-        Self::build(settings, [Staging::Memory; NODES])
+        Self::build(settings, [Staging::Memory; NODES], None)
     }
 
-    fn build(settings: LeaderSettings, staging: [Staging; NODES]) -> Self {
+    fn build(settings: LeaderSettings, staging: [Staging; NODES], kept_ms: Option<i64>) -> Self {
         let (mutant, staging) = (Mutant::None, staging.to_vec());
         let (rough, has_store, upgraded_ms, proposal_timeout_ms) = (false, false, 0, 1_500);
-        let setup = Setup { seed: 1, mutant, rough, settings, staging, upgraded_ms, proposal_timeout_ms, has_store };
+        let setup =
+            Setup { seed: 1, mutant, rough, settings, staging, upgraded_ms, proposal_timeout_ms, has_store, kept_ms };
         let mut stage = Self { world: World::new(setup) };
         stage.elect(0);
         // The feature level is raised, and the leader declares how it stages.

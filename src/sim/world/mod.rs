@@ -63,6 +63,8 @@ pub struct Setup {
     pub proposal_timeout_ms: u64,
     /// The nodes share an object store, for a backup and for tiered topics.
     pub has_store: bool,
+    /// If set, the budgets for producers are tiny, and this is how long their state is safe from eviction.
+    pub kept_ms: Option<i64>,
 }
 
 impl Setup {

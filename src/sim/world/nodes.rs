@@ -89,6 +89,9 @@ impl World {
         options.seeds = self.nodes().map(address).collect();
         options.staging.auto = staging == Staging::Auto;
         options.staging.restartable_id_prefixes = vec![super::RESTARTABLE.to_owned()];
+        if let Some(kept_ms) = self.setup.kept_ms {
+            katomic::log::simulation::use_tiny_budgets(&mut options, kept_ms);
+        }
         options.proposal_timeout = Duration::from_millis(self.setup.proposal_timeout_ms);
         options.transfer_drain = Duration::from_millis(300);
         if self.now_us < self.setup.upgraded_ms * 1_000 {

@@ -75,7 +75,7 @@ impl Machine {
             log_append_time_ms: if is_stamped { copy.timestamp_ms } else { -1 },
             log_start_offset: self.topics.partition(to)?.log_start_offset,
         };
-        self.producers.write(at.now_ms, sent.producer()?, to, written(sent, outcome));
+        self.producers.write(at.now_ms, sent.producer()?, to, written(sent, outcome), &self.topics);
         Some(outcome)
     }
 }

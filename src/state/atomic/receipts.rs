@@ -82,9 +82,10 @@ impl Receipts {
         bytes >= BYTES_MAX
     }
 
-    /// Returns whether the oldest receipt has expired.
-    pub fn has_expired(&self, present_ms: i64) -> bool {
-        self.oldest_first().next().is_some_and(|(_, receipt)| receipt.expires_ms <= present_ms)
+    /// Returns the time by which about `count_max` of the expired receipts have expired, and whether there are more.
+    pub fn next_expiry(&self, present_ms: i64, count_max: usize) -> Option<(i64, bool)> {
+        let mut expired = self.oldest_first().map(|(_, it)| it.expires_ms).take_while(|at_ms| *at_ms <= present_ms);
+        Some((expired.by_ref().take(count_max).max()?, expired.next().is_some()))
     }
 
     /// Returns the number of receipts, their estimated memory, and how many were ever evicted early.

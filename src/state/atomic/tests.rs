@@ -47,7 +47,7 @@ fn an_atomic_write_receipt_lasts_until_it_expires_even_if_the_clock_goes_back() 
     assert!(matches!(write(machine, 1, 2 * HOUR_MS), AtomicResult::Written(_)));
     assert_eq!((end(machine), machine.receipts().usage().0), (2, 1));
     apply(machine, 0, Command::ExpireReceipts(3 * HOUR_MS - 1));
-    assert!(machine.receipts().has_expired(3 * HOUR_MS));
+    assert!(machine.receipts().next_expiry(3 * HOUR_MS, 1).is_some());
     apply(machine, 0, Command::ExpireReceipts(3 * HOUR_MS));
     assert_eq!(machine.receipts(), &Receipts::default());
 }

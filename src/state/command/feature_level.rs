@@ -36,6 +36,9 @@ impl FeatureLevel {
     pub(crate) const QUEUES: Self = Self(3);
     /// Queues that begin with their partitions, and the topics that share groups await.
     pub(crate) const EARLY_QUEUES: Self = Self(4);
+    /// Sequences that expire before their transactional id, the times at which groups became empty, deletions of topics
+    /// that leave work to expiry, and merges of compacted segments.
+    pub(crate) const AGEING: Self = Self(4);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::EARLY_QUEUES;
 }

@@ -143,8 +143,7 @@ impl Dedupe {
                 self.keys -= keys;
             }
         }
-        let sharing = topics.iter().filter(|topic| topic.settings.dedupe_header.is_some());
-        self.sharing = sharing.map(|topic| topic.partitions.len()).sum();
+        self.sharing = topics.counts.deduplicated;
     }
 }
 

@@ -151,7 +151,7 @@ impl Machine {
         let scope = Arc::new(Scope::from(options.patterns(&old.scope.patterns)));
         self.apply_delete_topics(&self.mirrors_outside(&old, &scope), effects);
         // Such offsets would grow stale, and a client could use them.
-        self.group_offsets.forget(|group, _, _| old.scope.has_group(group) && !scope.has_group(group));
+        self.group_offsets.forget_groups(|group| old.scope.has_group(group) && !scope.has_group(group));
         self.delete_linked_share_groups(at, |group| !scope.has_group(group));
         let (link, details) = (self.link.as_mut().expect("the update was checked"), &mut self.moves.link);
         (link.scope, link.changed_at) = (scope, at.index);
@@ -166,6 +166,7 @@ impl Machine {
     pub(in crate::state) fn apply_feature_level(&mut self, at: At, level: FeatureLevel) {
         if self.feature_level < FeatureLevel::EARLY_QUEUES && level >= FeatureLevel::EARLY_QUEUES {
             self.share_groups.queue_all_added(&self.topics);
+            self.restart_group_retention(at.now_ms);
         }
         if self.feature_level < FeatureLevel::MOVES && level >= FeatureLevel::MOVES {
             self.moves.link.doubts = self.doubted().into_iter().map(|of| (of, at.index)).collect();

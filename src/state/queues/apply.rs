@@ -50,7 +50,7 @@ impl Machine {
             ShareChange::Create => groups.add_and_change(at, id, |group| _ = group.created.get_or_insert(at.term)),
             ShareChange::Update { opened, marks } => self.apply_queue_update(id, opened, marks),
             ShareChange::Reset(starts) => return self.apply_queue_reset(at, id, starts),
-            ShareChange::Delete => groups.change(id, |group| {
+            ShareChange::Delete => groups.change_topics(id, |group| {
                 (group.created, group.totals, group.topics, group.awaited) = Default::default();
                 group.remove_queues(at, group.queues.keys().copied().collect());
             }),
@@ -65,15 +65,17 @@ impl Machine {
         marks: &[(TopicPartition, Marks)],
     ) {
         let (topics, room) = (&self.topics, self.share_groups.room_for_queues());
-        self.share_groups.change(id, |group| {
-            if group.created.is_some() && !opened.is_empty() {
+        if !opened.is_empty() && self.share_groups.get(id).is_some() {
+            self.share_groups.change_topics(id, |group| {
                 for (of, start) in opened.iter().take(room) {
                     if let Some(topic) = topics.get(of.topic).filter(|_| group.queue(*of).is_none()) {
                         group.start_queue(topic, of.partition, *start);
                     }
                 }
                 group.recount();
-            }
+            });
+        }
+        self.share_groups.change(id, |group| {
             for (of, marks) in marks {
                 let has_letters = topics.get(of.topic).is_some_and(|topic| group.has_letters_for(topic));
                 marks.iter().for_each(|(offsets, mark)| group.mark(*of, offsets.clone(), *mark, has_letters));

@@ -44,6 +44,13 @@ pub struct ShareGroup {
     owed: u64,
 }
 
+/// A topic whose changes a group must follow.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Interest {
+    Reads(TopicId),
+    Awaits(Arc<str>),
+}
+
 /// Counts of records since the group was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
@@ -98,6 +105,10 @@ impl ShareGroup {
     /// Returns whether a partition was added after the group began to read its topic.
     pub fn is_added(&self, of: TopicPartition) -> bool {
         self.topics.get(&of.topic).is_some_and(|partitions| of.partition >= *partitions)
+    }
+
+    pub(super) fn interests(&self) -> impl Iterator<Item = Interest> {
+        self.topics.keys().copied().map(Interest::Reads).chain(self.awaited.keys().cloned().map(Interest::Awaits))
     }
 
     fn config(&self, name: &str) -> Option<&str> {

@@ -10,6 +10,7 @@ mod letters;
 mod partitions;
 mod queue;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -17,8 +18,9 @@ use serde::{Deserialize, Serialize};
 use super::ordered::ordered;
 use super::{At, Machine};
 use crate::types::TopicPartition;
-use group::Awaited;
+use crate::types::trees::CollectTree;
 pub use group::ShareGroup;
+use group::{Awaited, Interest};
 pub use partitions::AWAITED_MAX;
 pub use queue::{Debt, Queue};
 
@@ -36,6 +38,9 @@ pub struct ShareGroups {
     /// The groups that owe dead letters.
     #[serde(skip)]
     owing: imbl::OrdSet<Arc<str>>,
+    /// The groups that read or await each topic.
+    #[serde(skip)]
+    interested: imbl::OrdSet<(Interest, Arc<str>)>,
 }
 
 impl ShareGroups {
@@ -90,12 +95,15 @@ impl ShareGroups {
             }
         }
         self.bytes = self.by_id.keys().map(|id| id.len()).sum();
-        self.change_where(|_| true, ShareGroup::recount);
+        for (id, group) in &self.by_id {
+            self.interested.extend(group.interests().map(|interest| (interest, id.clone())));
+        }
+        self.change_all(ShareGroup::recount);
     }
 
     /// Follows a recovery, after which lost offsets are assigned again.
     pub(super) fn replace_epochs(&mut self, at: At) {
-        self.change_where(|_| true, |group| group.replace_epoch(at));
+        self.change_all(|group| group.replace_epoch(at));
     }
 
     /// Changes what is stored for an id, which may be nothing yet.
@@ -106,13 +114,25 @@ impl ShareGroups {
             self.by_id.insert(id.clone(), group.into());
             self.bytes += id.len();
         }
-        self.change(id, |group| {
+        self.change_topics(id, |group| {
             change(group);
             group.recount();
         });
     }
 
-    /// Changes what is stored for an id, and forgets the id if nothing is left.
+    /// Makes a change that may add or remove topics.
+    fn change_topics(&mut self, id: &Arc<str>, change: impl FnOnce(&mut ShareGroup)) {
+        let interests = |groups: &Self| -> BTreeSet<Interest> {
+            groups.entry(id).into_iter().flat_map(|group| group.interests()).collect_tree()
+        };
+        let before = interests(self);
+        self.change(id, change);
+        let after = interests(self);
+        before.difference(&after).for_each(|gone| drop(self.interested.remove(&(gone.clone(), id.clone()))));
+        self.interested.extend(after.difference(&before).map(|new| (new.clone(), id.clone())));
+    }
+
+    /// Changes what is stored for an id, apart from its topics. Forgets the id if nothing is left.
     fn change(&mut self, id: &Arc<str>, change: impl FnOnce(&mut ShareGroup)) {
         let Some(group) = self.by_id.get_mut(id).map(Arc::make_mut) else { return };
         self.bytes -= group.bytes;
@@ -131,9 +151,17 @@ impl ShareGroups {
         }
     }
 
-    fn change_where(&mut self, is_affected: impl Fn(&ShareGroup) -> bool, mut change: impl FnMut(&mut ShareGroup)) {
-        let ids: Vec<_> = self.entries().filter(|(_, group)| is_affected(group)).map(|(id, _)| id.clone()).collect();
-        ids.iter().for_each(|id| self.change(id, &mut change));
+    fn change_all(&mut self, mut change: impl FnMut(&mut ShareGroup)) {
+        self.by_id.keys().cloned().collect::<Vec<_>>().iter().for_each(|id| self.change(id, &mut change));
+    }
+
+    /// Changes each group that has one of these interests.
+    fn change_interested(&mut self, any: impl IntoIterator<Item = Interest>, mut change: impl FnMut(&mut ShareGroup)) {
+        let groups = any.into_iter().flat_map(|interest| {
+            self.interested.range((interest.clone(), Arc::<str>::default())..).take_while(move |it| it.0 == interest)
+        });
+        let ids: BTreeSet<Arc<str>> = groups.map(|(_, id)| id.clone()).collect_tree();
+        ids.iter().for_each(|id| self.change_topics(id, &mut change));
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{ShareGroup, ShareGroups};
+use super::{Interest, ShareGroup, ShareGroups};
 use crate::state::At;
 use crate::state::command::Effects;
 use crate::state::topics::{Topic, Topics};
@@ -76,62 +76,48 @@ impl ShareGroups {
     /// Follows a topic that was created, or got more partitions. A mirror is an old topic.
     pub(in crate::state) fn follow_creation(&mut self, topic: &Topic, is_mirror: bool) {
         let mut room = self.room_for_queues();
-        self.change_where(
-            |group| group.awaits(&topic.name) || group.topics.contains_key(&topic.id),
-            |group| {
-                if group.awaited.remove(&*topic.name).is_some() && !is_mirror {
-                    group.adopt(topic);
-                }
-                group.queue_added(topic, &mut room);
-                group.recount();
-            },
-        );
+        self.change_interested([Interest::Awaits(topic.name.as_str().into()), Interest::Reads(topic.id)], |group| {
+            if group.awaited.remove(&*topic.name).is_some() && !is_mirror {
+                group.adopt(topic);
+            }
+            group.queue_added(topic, &mut room);
+            group.recount();
+        });
     }
 
     /// Creates the queues that lower feature levels have left to the next fetch.
     pub(in crate::state) fn queue_all_added(&mut self, topics: &Topics) {
         let mut room = self.room_for_queues();
-        self.change_where(
-            |group| !group.topics.is_empty(),
-            |group| {
-                let read: Vec<_> = group.topics.keys().filter_map(|id| topics.get(*id)).collect();
-                read.into_iter().for_each(|topic| group.queue_added(topic, &mut room));
-                group.recount();
-            },
-        );
+        self.change_all(|group| {
+            let read: Vec<_> = group.topics.keys().filter_map(|id| topics.get(*id)).collect();
+            read.into_iter().for_each(|topic| group.queue_added(topic, &mut room));
+            group.recount();
+        });
     }
 
     /// Lets the groups that read a topic await its name. The topic is about to be deleted.
     pub(in crate::state) fn await_again(&mut self, at: At, topic: &Topic) {
-        self.change_where(
-            |group| group.topics.contains_key(&topic.id),
-            |group| group.await_topics(at, [topic.name.as_str().into()].into_iter()),
-        );
+        self.change_interested([Interest::Reads(topic.id)], |group| {
+            group.await_topics(at, [topic.name.as_str().into()].into_iter())
+        });
     }
 
     /// Removes the queues of deleted topics, and keeps every other queue's start within its log.
     pub(in crate::state) fn follow_deletions(&mut self, at: At, effects: &Effects) {
-        let reads_any =
-            |group: &ShareGroup, topics: &BTreeSet<TopicId>| group.topics.keys().any(|id| topics.contains(id));
         let deleted: BTreeSet<TopicId> = effects.deleted.iter().copied().collect_tree();
-        self.change_where(
-            |group| reads_any(group, &deleted),
-            |group| {
-                group.topics.retain(|id, _| !deleted.contains(id));
-                group.remove_queues(at, group.queues.keys().copied().filter(|of| deleted.contains(&of.topic)).collect())
-            },
-        );
-        let trimmed: BTreeSet<TopicId> = effects.trimmed.iter().map(|(of, _)| of.topic).collect_tree();
-        self.change_where(
-            |group| reads_any(group, &trimmed),
-            |group| {
-                for (of, log_start) in &effects.trimmed {
+        self.change_interested(deleted.iter().copied().map(Interest::Reads), |group| {
+            group.topics.retain(|id, _| !deleted.contains(id));
+            group.remove_queues(at, group.queues.keys().copied().filter(|of| deleted.contains(&of.topic)).collect())
+        });
+        for trims in effects.trimmed.chunk_by(|one, next| one.0.topic == next.0.topic) {
+            self.change_interested([Interest::Reads(trims[0].0.topic)], |group| {
+                for (of, log_start) in trims {
                     group.change_queue(*of, |queue, totals| {
                         totals.lost += queue.open_count_below(log_start.0);
                         queue.raise_start(log_start.0);
                     });
                 }
-            },
-        );
+            });
+        }
     }
 }

@@ -12,7 +12,7 @@
 //! | from format 12 on: the link in postcard
 //! | from format 13 on: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
 //!   groups in postcard
-//! | format 14 only: the topics that share groups await in postcard
+//! | format 14 only: the topics that share groups await, and since when groups are empty, in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
@@ -87,7 +87,7 @@ const FORMAT_WITH_SEND_ORDER: u8 = 11;
 const FORMAT_WITH_LINK: u8 = 12;
 /// The format of a state with the additions of feature level 3.
 const FORMAT_WITH_MOVES: u8 = 13;
-/// The format of a state in which share groups await topics.
+/// The format of a state in which share groups await topics, or that knows since when groups are empty.
 const FORMAT_WITH_AWAITED: u8 = 14;
 
 /// What format 6 adds to format 5.
@@ -129,6 +129,7 @@ impl Machine {
     fn format(&self) -> u8 {
         match self.feature_level {
             _ if !self.share_groups.awaited().is_empty() => FORMAT_WITH_AWAITED,
+            _ if self.groups.vacancies != Default::default() => FORMAT_WITH_AWAITED,
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
             _ if self.topics.public_ids != Default::default() => FORMAT_WITH_MOVES,
@@ -190,7 +191,8 @@ impl Machine {
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         if format >= FORMAT_WITH_AWAITED {
-            out = postcard::to_extend(&self.share_groups.awaited(), out).expect("the state can be encoded into memory");
+            let parts = (self.share_groups.awaited(), &self.groups.vacancies);
+            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
@@ -243,9 +245,11 @@ impl Machine {
                 storage.count_inline(stage.stage_id, &stage.batches);
             }
         }
+        machine.topics.index();
         machine.topics.read_settings_again(&machine.configs.topic_defaults());
-        machine.group_offsets.count_bytes();
-        machine.transactions.count_names();
+        machine.group_offsets.index();
+        machine.producers.index();
+        machine.transactions.index();
         if records.is_empty() { Ok(machine) } else { Err(SnapshotError::Trailing(records.len())) }
     }
 }
@@ -320,7 +324,7 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     let mut awaited = Vec::new();
     if format >= FORMAT_WITH_AWAITED {
-        (awaited, rest) = postcard::take_from_bytes(rest)?;
+        ((awaited, machine.groups.vacancies), rest) = postcard::take_from_bytes(rest)?;
     }
     machine.share_groups.index(awaited);
     let (keys, records) = postcard::take_from_bytes(rest)?;

@@ -37,7 +37,9 @@ impl Committed {
     pub(super) fn apply_to(&self, machine: &mut Machine) {
         let hidden = machine.applied() == Some((self.index, self.term));
         match &self.entry {
-            Some(Entry { command: Command::Group(change), .. }) if hidden => machine.groups.apply(change),
+            Some(Entry { command: Command::Group(change), now_ms }) if hidden => {
+                machine.apply_group_change(*now_ms, change)
+            }
             Some(entry) => drop(machine.apply(self.index, self.term, entry)),
             None => machine.apply_blank(self.index, self.term),
         }

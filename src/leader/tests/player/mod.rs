@@ -220,7 +220,7 @@ impl Player {
                 self.leader.change_staging(self.staging.clone());
             }
             "aborts" => {
-                let aborts = self.leader.take_aborts();
+                let aborts = self.leader.take_events().0;
                 let shown: String =
                     aborts.iter().map(|(id, cause)| format!("aborted {id}: {}\n", cause.name())).collect();
                 return if shown.is_empty() { "no aborts".to_owned() } else { shown };

@@ -314,6 +314,6 @@ fn a_planned_stop_costs_no_transaction() {
         (world.hurries, world.plans) = (true, true);
         play_long(&mut world);
         assert_eq!(world.clients.iter().map(|client| client.lost).sum::<usize>(), 0, "{staging:?}");
-        assert_eq!(world.player.leader.take_aborts(), [], "{staging:?}");
+        assert_eq!(world.player.leader.take_events().0, [], "{staging:?}");
     }
 }

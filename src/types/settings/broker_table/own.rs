@@ -111,6 +111,13 @@ pub(super) const OWN: &[Setting] = &[
     ),
     setting("katomic.produce.validation", String, Some("all"), Any, "Which batches have every record checked."),
     setting(
+        "katomic.producer.state.bytes.max",
+        Long,
+        Some("268435456"),
+        Any,
+        "Memory for producers' sequences, near which those of idle producers expire early.",
+    ),
+    setting(
         "katomic.proposal.timeout.ms",
         Long,
         Some("20000"),
@@ -290,6 +297,13 @@ pub(super) const OWN: &[Setting] = &[
         Some("16777216"),
         Any,
         "Size at which a transaction is split into several Raft log entries.",
+    ),
+    setting(
+        "katomic.txn.ids.max",
+        Long,
+        Some("1000000"),
+        Any,
+        "Number of transactional ids, near which idle ones expire early.",
     ),
     setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
     setting("katomic.txn.principal.bytes.max", Long, None, Any, "Bytes of one principal's open transactions."),
