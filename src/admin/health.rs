@@ -83,7 +83,7 @@ struct Partitions {
 
 impl Partitions {
     fn of(machine: &Machine) -> Self {
-        let count = machine.topics().iter().map(|topic| topic.partitions.len()).sum();
+        let count = machine.topics().partition_count();
         let of = |topic: &Arc<Topic>| {
             let name = topic.name.clone();
             (0..topic.partitions.len()).map(move |partition| format!("kafka/{name}/{partition}"))

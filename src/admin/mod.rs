@@ -30,6 +30,7 @@ pub mod health;
 mod limits;
 mod link;
 mod listener;
+mod live_groups;
 pub mod loggers;
 pub mod metrics;
 pub mod page;

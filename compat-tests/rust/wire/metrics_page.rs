@@ -20,7 +20,8 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 `/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
 
 - Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
-- With more than 10,000 committed offsets in the cluster, group metrics by partition are left out. Those by group stay.
+- Groups with members are reported first, and then the others by their last commit. They have metrics by partition up to
+  10,000 committed offsets in all. Of the groups without members, only the first 2,000 are reported.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
 - Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
   proxy's 3xx responses cannot fire, because the proxy never redirects. The HTTP services have no `…_inflight_requests_…`

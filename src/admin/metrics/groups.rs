@@ -3,17 +3,40 @@
 use std::collections::BTreeSet;
 
 use super::family::{self, Family, escaped};
+use crate::admin::live_groups::ranked;
 use crate::leader::GroupCounts;
 use crate::state::Machine;
 use crate::types::trees::CollectTree;
 use crate::types::{Offset, TopicPartition};
 
-/// The limit on series by group, topic and partition. Above it, only the totals per group are reported.
+/// The limit on series by group, topic and partition. Further groups have only their totals.
 pub(super) const SERIES_MAX: usize = 10_000;
+/// The limit on groups without members. Further ones are only counted.
+pub(super) const GROUPS_MAX: usize = 2_000;
 
-/// Returns whether there are few enough committed offsets to report a series for each.
-pub(super) fn detailed(machine: &Machine, series_max: usize) -> bool {
-    machine.group_offsets().iter().map(|(_, state)| state.offsets.len()).sum::<usize>() <= series_max
+/// The groups that a scrape reports.
+pub(super) struct Reported<'a> {
+    /// A copy of the state that has the offsets of only these groups.
+    pub machine: Machine,
+    /// Those with a series for each partition.
+    pub detailed: BTreeSet<&'a str>,
+    omitted: usize,
+    /// How many more groups without members may be reported.
+    room: usize,
+}
+
+impl<'a> Reported<'a> {
+    pub fn of(machine: &'a Machine, groups_max: usize, mut series_max: usize) -> Self {
+        let all = ranked(machine);
+        let limit = all.partition_point(|group| group.has_members) + groups_max;
+        let (groups, omitted) = all.split_at(limit.min(all.len()));
+        let fitting =
+            groups.iter().filter(|it| series_max.checked_sub(it.offsets).map(|left| series_max = left).is_some());
+        let detailed = fitting.map(|group| group.id).collect_tree();
+        let group_offsets = machine.group_offsets().only(groups.iter().map(|group| group.id));
+        let machine = Machine { group_offsets, ..machine.clone() };
+        Self { machine, detailed, omitted: omitted.len(), room: limit - groups.len() }
+    }
 }
 
 /// Returns the number of records after a committed offset, or `None` if the partition does not exist. A client
@@ -22,8 +45,14 @@ pub(in crate::admin) fn lag(machine: &Machine, of: TopicPartition, committed: Of
     Some((machine.topics().partition(of)?.next_offset.0 - machine.position(of, committed.max(Offset(0))).0).max(0))
 }
 
-/// Renders the group metrics. `machine` is a copy, so this does not block apply.
-pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) -> String {
+/// Renders the group metrics.
+pub(super) fn page(reported: &Reported<'_>, counts: &[GroupCounts]) -> String {
+    let (machine, mut room) = (&reported.machine, 0..reported.room);
+    let mut omitted = Family::gauge(
+        "katomic_groups_unreported",
+        "Groups with offsets that have no metrics, because too many have no members",
+    );
+    omitted.add("", reported.omitted as f64);
     let mut consumers = Family::gauge(
         "redpanda_kafka_consumer_group_consumers",
         "Members of a consumer group that has a stored generation",
@@ -31,6 +60,9 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
     let mut rebalances =
         Family::counter("katomic_group_rebalances_total", "Rebalances completed under this leader, by group");
     for GroupCounts { id, members, generation } in counts {
+        if *members == 0 && machine.group_offsets().group(id).is_none() && room.next().is_none() {
+            continue;
+        }
         let id = escaped(id);
         consumers.add(&format!("redpanda_group=\"{id}\""), *members as f64);
         rebalances.add(&format!("group=\"{id}\""), f64::from(*generation));
@@ -49,7 +81,7 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
     let mut lag_max =
         Family::gauge("redpanda_kafka_consumer_group_lag_max", "Consumer lag of a group in its most lagging partition");
     for (group, state) in machine.group_offsets().iter() {
-        let group = escaped(group);
+        let (detailed, group) = (reported.detailed.contains(group), escaped(group));
         let mut committed_in = BTreeSet::new();
         let (mut sum, mut max) = (0, 0);
         for (of, offset) in &state.offsets {
@@ -71,7 +103,7 @@ pub(super) fn page(machine: &Machine, counts: &[GroupCounts], detailed: bool) ->
         lag_sum.add(&labels, sum as f64);
         lag_max.add(&labels, max as f64);
     }
-    family::page(&[consumers, rebalances, committed, behind, topics, lag_sum, lag_max])
+    family::page(&[consumers, rebalances, committed, behind, topics, lag_sum, lag_max, omitted])
 }
 
 #[cfg(test)]
@@ -80,7 +112,8 @@ mod tests {
     use crate::state::command::{Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
     use crate::types::{LogIndex, Term, TopicId};
 
-    fn scrape(series_max: usize) -> String {
+    /// The groups commit one after the other.
+    fn scrape(groups: &[&str], groups_max: usize, series_max: usize) -> String {
         let id = TopicId([1; 16]);
         let mut machine = Machine::default();
         let new = NewTopic { id, name: "t".into(), partitions: 2, configs: Vec::new() };
@@ -91,14 +124,29 @@ mod tests {
             leader_epoch: -1,
             metadata: String::new(),
         };
-        let commit = GroupOffsets { group: "g".into(), offsets: vec![write(0), write(1)] };
-        machine.apply(LogIndex(2), Term(1), &Entry { now_ms: 0, command: Command::OffsetCommit(commit) });
-        page(&machine, &[GroupCounts { id: "g".into(), members: 3, generation: 2 }], detailed(&machine, series_max))
+        for (group, index) in groups.iter().zip(2..) {
+            let commit = GroupOffsets { group: (*group).into(), offsets: vec![write(0), write(1)] };
+            machine.apply(
+                LogIndex(index),
+                Term(1),
+                &Entry { now_ms: index as i64, command: Command::OffsetCommit(commit) },
+            );
+        }
+        let counts = [("g", 3), ("a", 0)].map(|(id, members)| GroupCounts { id: id.into(), members, generation: 2 });
+        page(&Reported::of(&machine, groups_max, series_max), &counts)
+    }
+
+    #[test]
+    fn the_limits_on_group_metrics_go_to_the_groups_that_committed_last() {
+        let page = scrape(&["a", "z", "b", "g"], 2, 3);
+        let has = |id| [format!("group=\"{id}\""), format!("group=\"{id}\",topic")].map(|it| page.contains(&it));
+        assert_eq!(["a", "z", "b", "g"].map(has), [[false; 2], [false; 2], [true, false], [true; 2]], "{page}");
+        assert!(page.contains("katomic_groups_unreported 2\n"), "{page}");
     }
 
     #[test]
     fn group_lag_metrics_drop_partition_labels_above_the_series_limit() {
-        let (all, few) = (scrape(2), scrape(1));
+        let (all, few) = (scrape(&["g"], 1, 2), scrape(&["g"], 1, 1));
         let partition = "katomic_group_lag_records{group=\"g\",topic=\"t\",partition=\"1\"} 0";
         assert!(all.contains(partition), "{all}");
         assert!(!few.contains("partition="), "{few}");

@@ -117,14 +117,14 @@ fn render_all(state: &AdminState) -> String {
         pages.push(cluster::page(&machine, &status));
         pages.push(cluster::lags_page(&rooms.log.lags()));
         if status.leader == Some(status.node_id) {
-            let detailed = groups::detailed(&machine, groups::SERIES_MAX);
-            pages.push(groups::page(&machine, &rooms.log.group_counts(), detailed));
+            let reported = groups::Reported::of(&machine, groups::GROUPS_MAX, groups::SERIES_MAX);
+            pages.push(groups::page(&reported, &rooms.log.group_counts()));
+            pages.push(retention::page(&rooms.log, &reported));
             pages.push(queues::page(&rooms.log, &machine));
         }
         pages.push(link::page(&machine, rooms.log.now().wall_ms));
         sessions::record(&rooms.reader);
         pages.push(gathered(|| storage::record_sizes(&rooms.reader, &machine)));
-        pages.push(retention::page(&rooms.log, &machine, groups::detailed(&machine, groups::SERIES_MAX)));
     } else {
         // The node is still starting. The alert for a missing leader needs this series even if all nodes restart.
         metrics::gauge!("katomic_raft_is_leader").set(0.0);

@@ -3,13 +3,12 @@
 //! The value is `+Inf` if there is no unconsumed record or no limit. A series therefore exists as long as its offset
 //! does, and a minimum over several series is correct.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::family::{self, Family, escaped};
-use super::groups::SERIES_MAX;
+use super::groups::{Reported, SERIES_MAX};
 use crate::leader::cleanup::retention_window::{Found, Only, Window};
 use crate::log::Log;
-use crate::state::Machine;
 
 /// (name, HELP) of the families by group, topic and partition.
 const BY_PARTITION: [(&str, &str); 3] = [
@@ -32,10 +31,14 @@ const BY_GROUP: [(&str, &str); 4] = [
     ),
 ];
 
-/// Renders the families on the leader, and nothing on other nodes. `detailed` adds those by partition.
-pub(super) fn page(log: &Log, machine: &Machine, detailed: bool) -> String {
-    let queues: usize = machine.share_groups().iter().map(|(_, group)| group.queues.len()).sum();
-    let mut families = Families::new(detailed && queues <= SERIES_MAX);
+/// Renders the families on the leader, and nothing on other nodes.
+pub(super) fn page(log: &Log, reported: &Reported<'_>) -> String {
+    let (machine, mut detailed, mut room) = (&reported.machine, reported.detailed.clone(), SERIES_MAX);
+    let mut shared: Vec<_> = machine.share_groups().iter().collect();
+    shared.sort_by_cached_key(|(id, _)| !log.read_queues(|queues, _| queues.has_members(id)));
+    let fitting = shared.into_iter().filter(|it| room.checked_sub(it.1.queues.len()).map(|left| room = left).is_some());
+    detailed.extend(fitting.map(|(id, _)| &**id));
+    let mut families = Families::new(detailed);
     match log.windows(machine, &Only::default(), |found| families.add(&found)) {
         Some(_) => families.page(),
         None => String::new(),
@@ -51,13 +54,14 @@ struct Least {
 }
 
 struct Families<'a> {
-    detailed: bool,
+    /// The groups with a series for each partition.
+    detailed: BTreeSet<&'a str>,
     by_partition: [Family; 3],
     by_group: BTreeMap<&'a str, Least>,
 }
 
 impl<'a> Families<'a> {
-    fn new(detailed: bool) -> Self {
+    fn new(detailed: BTreeSet<&'a str>) -> Self {
         let by_partition = BY_PARTITION.map(|(name, help)| Family::gauge(name, help));
         Self { detailed, by_partition, by_group: BTreeMap::new() }
     }
@@ -72,7 +76,7 @@ impl<'a> Families<'a> {
         least.bytes = least.bytes.min(bytes);
         least.ratio = least.ratio.min(found.window.left_ratio().unwrap_or(f64::INFINITY));
         least.lost += lost;
-        if self.detailed {
+        if self.detailed.contains(found.group) {
             let (group, topic, partition) = (escaped(found.group), &found.topic.name, found.partition);
             let labels = format!("group=\"{group}\",topic=\"{topic}\",partition=\"{partition}\"");
             for (family, value) in self.by_partition.iter_mut().zip([seconds, bytes, lost as f64]) {
@@ -99,6 +103,7 @@ mod tests {
     use super::*;
     use crate::leader::RetentionLimits;
     use crate::leader::cleanup::retention_window::each;
+    use crate::state::Machine;
     use crate::state::command::{Batch, Command, Entry, GroupOffsets, NewTopic, OffsetWrite, Trim};
     use crate::types::record_batch::sample;
     use crate::types::{LogIndex, Offset, PartitionFacts, SegmentFacts, Term, TopicId, TopicPartition};
@@ -144,7 +149,7 @@ mod tests {
             let segments = vec![one(0, 700, 10_000), one(10, 400, 50_500)];
             Some((PartitionFacts { of, segments, compacting: false }, vec![None; offsets.len()]))
         };
-        let mut families = Families::new(detailed);
+        let mut families = Families::new(if detailed { ["g", "lost"].into() } else { [].into() });
         each((&machine, RetentionLimits::ALL), 60_000, &Only::default(), &facts, |found| families.add(&found));
         families.page()
     }

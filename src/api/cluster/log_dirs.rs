@@ -13,6 +13,7 @@ use kafka_protocol::messages::describe_log_dirs_response::{
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
+use crate::api::resources::long_lists::if_many;
 use crate::api::{Call, Malformed, Reply};
 use crate::state::Machine;
 use crate::types::trees::CollectTree;
@@ -28,8 +29,8 @@ const UNKNOWN_BYTES: i64 = -1;
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeLogDirsRequest = call.decode("DescribeLogDirs")?;
     let segments = call.api.reader.segments();
-    let sizes = segments.sizes();
-    let topics = call.api.log.read(|machine| topics(&request, machine, &sizes));
+    let machine = call.api.log.read(Machine::cut);
+    let topics = if_many(machine.topics().partition_count(), || topics(&request, &machine, &segments.sizes()));
     let mut result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(segments.dir().display().to_string()))
         .with_topics(topics);

@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use crate::api::errors::told;
 use crate::api::resources::faults::check_name;
+use crate::api::resources::long_lists::if_many;
 use crate::api::resources::replicas::Listing;
 use crate::api::resources::{TOPIC_OPERATIONS, fresh_topic_id};
 use crate::api::rules::topics::denies_creation;
@@ -95,7 +96,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let response = |machine: &Machine| answer.response(machine, &seen, &api.settings, failed);
         if answer.wanted.is_none() {
             // Describing all topics is slow. Work on a cheap copy of the state, so that apply is not blocked.
-            return encode(&response(&api.log.read(Machine::cut)), version);
+            let machine = api.log.read(Machine::cut);
+            return if_many(machine.topics().partition_count(), || encode(&response(&machine), version));
         }
         encode(&api.log.read(response), version)
     };

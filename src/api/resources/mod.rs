@@ -4,6 +4,7 @@ pub(super) mod faults;
 pub(crate) mod folders;
 pub(super) mod groups;
 pub(super) mod level;
+pub(super) mod long_lists;
 pub(super) mod mirrors;
 pub(super) mod registry;
 pub(super) mod replicas;

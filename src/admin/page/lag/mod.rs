@@ -24,6 +24,7 @@ use super::names::short;
 use super::{Params, Reply, group, params, read_blocking};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
+use crate::admin::live_groups::ranked;
 use crate::log::Log;
 use crate::state::Machine;
 use crate::state::security::Viewer;
@@ -106,10 +107,12 @@ impl History {
         self.began.elapsed().as_millis() as u64
     }
 
-    /// Samples the groups with most lag, and forgets all others. At equal lag, a group that has samples stays.
+    /// Samples the live groups with most lag, and forgets all others. At equal lag, a group that has samples stays.
     fn add(&self, now_ms: u64, machine: &Machine) {
         let shared = machine.share_groups();
-        let consumers = machine.group_offsets().iter().map(|(id, _)| id).filter(|id| shared.get(id).is_none());
+        let room = GROUPS_MAX.saturating_sub(shared.iter().count());
+        let live = ranked(machine).into_iter().enumerate().take_while(|(rank, group)| group.is_live || *rank < room);
+        let consumers = live.map(|(_, group)| group.id).filter(|id| shared.get(id).is_none());
         let mut ids: Vec<&str> = consumers.chain(shared.iter().map(|(id, _)| &**id)).collect();
         if ids.len() > GROUPS_MAX {
             ids.sort_by_cached_key(|id| {

@@ -76,7 +76,10 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
             Response::Groups(groups) => {
                 // Read the offsets after the leader's response, so that a group with offsets is never missed.
                 let offsets = log.read(|machine| machine.group_offsets().clone());
-                answer.with_groups(listed(groups, &offsets, &Filter::of(&request), version))
+                let count = groups.len().max(offsets.group_count());
+                let list =
+                    || encode(&answer.with_groups(listed(groups, &offsets, &Filter::of(&request), version)), version);
+                return Some(crate::api::resources::long_lists::if_many(count, list));
             }
             Response::Refused(refusal) => {
                 answer.with_error_code(errors::code(refusal, ApiKey::ListGroups, version, &caller))
