@@ -440,13 +440,16 @@ pub const UNPACKED_BLOCK_BYTES_MAX: usize = if cfg!(test) { 256 << 10 } else { 3
 /// Requests that look up timestamps at once. Further ones wait. Each may hold zstd's largest window, 128 MiB.
 pub const TIME_QUERIES_MAX: usize = 8;
 
+/// The default of `katomic.segment.open.files.max`. The kernel needs over 1 KiB for each.
+pub(crate) const OPEN_SEGMENT_FILES_DEFAULT: i64 = 32_768;
+
 /// Files per thread when a checkpoint syncs them.
 pub const SYNCS_PER_THREAD: usize = if cfg!(test) { 2 } else { 64 };
 
 /// Threads that sync the files of a checkpoint. More would wait for the same disk.
 pub const SYNC_THREADS_MAX: usize = 16;
 
-/// Bytes written to a segment after which writeback is started. Otherwise a checkpoint or a transferred file ends with
+/// Bytes written to a file after which writeback is started. Otherwise a compacted or a transferred segment ends with
 /// one sync of hundreds of MiB, which delays the Raft log's syncs (by a measured 0.1 s).
 pub const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 1 << 20 };
 

@@ -17,6 +17,8 @@ mod directory;
 pub mod faulty;
 mod priority;
 pub mod real;
+#[cfg(target_os = "linux")]
+mod removal;
 
 pub(crate) use directory::create_synced;
 pub use faulty::FaultyDisk;
@@ -118,6 +120,14 @@ pub trait File: Send + Sync + Debug {
     /// It does not wait and makes nothing durable. The next sync reports any error.
     fn begin_write_back(&self, position: u64, len: u64) {
         let _ = (position, len);
+    }
+    /// Waits until the drive has all written data, so that closing the file cannot hide an error. It is cheaper than
+    /// [`File::sync_data`], which must still follow.
+    ///
+    /// # Errors
+    /// If the operating system reports an error. The caller must stop, and must not retry.
+    fn write_back(&self) -> io::Result<()> {
+        self.sync_data()
     }
     /// Sends up to `len` bytes at `position` to a non-blocking socket. Returns the bytes sent, 0 at the end of the
     /// file.

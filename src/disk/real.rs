@@ -6,6 +6,8 @@
 //! [`lock_dir`] keeps a second process out of a data directory.
 
 use std::fs::{self, OpenOptions, TryLockError};
+#[cfg(not(target_os = "linux"))]
+use std::fs::{remove_dir_all, remove_file};
 use std::io::{self, IoSlice};
 #[cfg(target_os = "linux")]
 use std::os::fd::{AsRawFd, BorrowedFd};
@@ -18,6 +20,8 @@ use rustix::fs::statvfs;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::direct::Direct;
+#[cfg(target_os = "linux")]
+use super::removal::{is_on_known_file_system, remove_dir_all, remove_file};
 use super::{Disk, File};
 
 /// The most slices one pwritev takes (Linux UIO_MAXIOV, POSIX IOV_MAX).
@@ -68,11 +72,11 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        remove_file(path)
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        remove_dir_all(path)
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>> {
@@ -165,6 +169,20 @@ impl File for RealFile {
             // SAFETY: the descriptor is open for as long as `self` lives, and no memory is passed. With only this flag
             // the call does not wait, and does not consume an error that the next fdatasync must report.
             unsafe { libc::sync_file_range(self.file.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE) };
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn write_back(&self) -> io::Result<()> {
+        // On some file systems, such as overlayfs and ZFS, the call may return without writing.
+        if self.bypass_fsync || !is_on_known_file_system(&self.file) {
+            return self.sync_data();
+        }
+        let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+        // SAFETY: the descriptor is open for as long as `self` lives, and no memory is passed.
+        match unsafe { libc::sync_file_range(self.file.as_raw_fd(), 0, 0, flags) } {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
         }
     }
 

@@ -1,15 +1,15 @@
 //! A bounded LRU cache of open segment files. Files are opened on first use.
 //!
-//! A file with unsynced writes stays open until it is synced. The kernel may forget a write-back error once no
-//! descriptor is open, and the checkpoint's fdatasync would then succeed although data was lost. Only the segment
-//! writer writes and syncs through this cache. It keeps part of the cache synced, so readers can always evict a file
-//! and never wait for a sync.
+//! A `.log` file with unsynced writes stays open until they have reached the disk. The kernel may forget a write-back
+//! error once no descriptor is open, and the checkpoint's fdatasync would then succeed although data was lost. Only the
+//! segment writer writes and syncs through this cache. It keeps part of the cache clean, so readers can always evict a
+//! file and never wait for the disk. An index may be closed at any time: its checksum is known, and it can be rebuilt.
 //!
 //! Large writes bypass the page cache unless a consumer has recently read the partition's files. Consumers that keep up
 //! read from the tail in memory. Caching the files as well would cost page allocation, write-back and reclaim, and
 //! would evict data that is read. See `docs/decisions/0008-large-segment-writes-go-past-the-page-cache.md`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::panic::resume_unwind;
@@ -21,11 +21,15 @@ use parking_lot::Mutex;
 use super::format::segment::{self, Kind, SegmentName};
 use super::linked::Linked;
 use super::partition::Partition;
-use crate::config::limits::{
-    CACHED_AFTER_A_READ_BYTES, SYNC_THREADS_MAX, SYNCS_PER_THREAD, UNCACHED_WRITE_BYTES_MIN, WRITE_BACK_BYTES,
-};
+use crate::config::limits::{CACHED_AFTER_A_READ_BYTES, SYNC_THREADS_MAX, SYNCS_PER_THREAD, UNCACHED_WRITE_BYTES_MIN};
 use crate::disk::{BLOCK_BYTES, Disk, File};
+use crate::os::Instant;
 use crate::types::TopicPartition;
+
+/// The dirty files that are written back together to make room.
+const WRITTEN_BACK_TOGETHER: usize = 32;
+/// The bytes of a segment after which their write-back starts. A checkpoint finds less than this in each file.
+const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 128 << 10 };
 
 /// Identifies a file. Topic ids are never reused, so a key never refers to another topic's file.
 type Key = (TopicPartition, SegmentName, Kind);
@@ -36,6 +40,10 @@ struct Open {
     files: HashMap<Key, (Arc<dyn File>, u64)>,
     /// The open files that have unsynced writes, with their paths for error messages.
     dirty: HashMap<Key, PathBuf>,
+    /// The files that became dirty last. Some may have been synced since.
+    newest_dirty: VecDeque<Key>,
+    /// When the log last said that the cache is too small.
+    warned_at: Option<Instant>,
     uses: u64,
     /// Counts the calls that removed files from the cache. A file that was being opened during one may be stale, and is
     /// not cached.
@@ -127,38 +135,49 @@ impl Files {
         Ok(open.files.entry(key).or_insert((file, uses)).0.clone())
     }
 
-    /// Returns a file for writing, and keeps it open until it is synced.
+    /// Returns a file for writing, and keeps a `.log` file open until it is written back.
     fn get_for_write(&self, of: &Partition, name: SegmentName, kind: Kind) -> io::Result<Arc<dyn File>> {
         let key = (of.id, name, kind);
-        if self.open.lock().dirty.contains_key(&key) {
+        if kind != Kind::Log || self.open.lock().dirty.contains_key(&key) {
             return self.get(of, name, kind, true);
         }
         self.limit_dirty()?;
         let (file, path) = (self.get(of, name, kind, true)?, self.path(of, name, kind));
         let mut open = self.open.lock();
         open.dirty.insert(key, path);
+        open.newest_dirty.truncate(WRITTEN_BACK_TOGETHER.min(self.open_max / 2) - 1);
+        open.newest_dirty.push_front(key);
         // A reader may have evicted the file since `get`.
         let uses = open.uses;
         Ok(open.files.entry(key).or_insert((file, uses)).0.clone())
     }
 
-    /// Syncs the least recently used half of the dirty files once they fill seven eighths of the cache.
+    /// Writes back the newest dirty files once the dirty ones fill seven eighths of the cache. The writer visits the
+    /// partitions in turn, so it needs those last.
     fn limit_dirty(&self) -> io::Result<()> {
-        let mut oldest: Vec<_> = {
-            let open = self.open.lock();
+        let newest: Vec<_> = {
+            let mut open = self.open.lock();
             if open.dirty.len() < self.open_max - self.open_max / 8 {
                 return Ok(());
             }
-            open.dirty.iter().map(|(key, path)| (*key, path.clone(), open.files[key].clone())).collect()
+            if open.warned_at.is_none_or(|at| at.elapsed().as_secs() >= 3_600) {
+                open.warned_at = Some(Instant::now());
+                let (limit, remedy) =
+                    (self.open_max, "raise ulimit -n, or katomic.segment.open.files.max if it is set");
+                tracing::warn!(limit, remedy, "more segments are written than can stay open, which costs disk writes");
+            }
+            let keys = std::mem::take(&mut open.newest_dirty).into_iter();
+            keys.filter_map(|key| Some((key, open.dirty.get(&key)?.clone(), open.files[&key].0.clone()))).collect()
         };
-        oldest.sort_unstable_by_key(|(_, _, (_, last_use))| *last_use);
-        oldest.truncate(oldest.len() / 2);
-        in_parallel(&oldest, |(key, path, (file, _))| {
+        metrics::counter!("katomic_segment_forced_syncs_total").increment(newest.len() as u64);
+        // A length of 0 stands for the whole file.
+        newest.iter().for_each(|(.., file)| file.begin_write_back(0, 0));
+        for (key, path, file) in newest {
             // The error loses its kind: the writer retries StorageFull, and a failed sync must never be retried.
-            file.sync_data().map_err(|error| io::Error::other(format!("cannot sync {}: {error}", path.display())))?;
-            self.open.lock().dirty.remove(key);
-            Ok(())
-        })
+            file.write_back().map_err(|error| io::Error::other(format!("cannot sync {}: {error}", path.display())))?;
+            self.open.lock().dirty.remove(&key);
+        }
+        Ok(())
     }
 
     /// Syncs a file, after which the cache may close it. Must not run while the file is written to.
@@ -338,7 +357,8 @@ mod tests {
             assert!(files.open_count() <= 8);
         }
         let after_power_failure = disk.crash();
-        for partition in &partitions[..32] {
+        let is_open = |of: &Partition| files.open.lock().files.keys().any(|key| key.0 == of.id);
+        for partition in partitions.iter().filter(|partition| !is_open(partition)) {
             let file = after_power_failure.open(&files.path(partition, SegmentName::appended(0), Kind::Log), false);
             let mut content = [0; 6];
             file.unwrap().read_at(&mut content, 0).unwrap();
@@ -352,7 +372,7 @@ mod tests {
         let (files, partitions) = small_cache(&disk);
         disk.fail_sync_in(1);
         let error = partitions[..9].iter().try_for_each(|partition| write(&files, partition)).unwrap_err();
-        assert!(error.to_string().starts_with("cannot sync /t-0/"), "{error}");
+        assert!(error.to_string().starts_with("cannot sync /t-6/"), "{error}");
     }
 
     #[test]

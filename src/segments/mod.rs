@@ -347,6 +347,11 @@ impl Segments {
 
 /// Registers the help texts of this module's metrics.
 pub(crate) fn describe_metrics() {
+    metrics::describe_counter!(
+        "katomic_segment_forced_syncs_total",
+        "Segment files that were written back early, because too many were open"
+    );
+    metrics::counter!("katomic_segment_forced_syncs_total").increment(0);
     compaction::describe_metrics();
     repair::damage::describe_metrics();
     repair::scrub::describe_metrics();

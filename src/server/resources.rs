@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use crate::admin::metrics::process::memory_limit;
-use crate::config::limits::REQUEST_BYTES_MAX;
+use crate::config::limits::{OPEN_SEGMENT_FILES_DEFAULT, REQUEST_BYTES_MAX};
 use crate::config::settings::{Settings, bytes};
 use crate::os::tasks::spawn_boxed;
 use crate::read::Reader;
@@ -20,6 +20,10 @@ const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
 pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let (connections, segments) = (&mut settings.max_connections, &mut settings.segment_open_files_max);
+    if *segments == OPEN_SEGMENT_FILES_DEFAULT {
+        // The default asks for as many as there are. The segment writer warns if they are too few.
+        *segments = (*segments).min(limit / 8);
+    }
     if *connections > limit / 2 || *segments > limit / 8 {
         (*connections, *segments) = ((*connections).min(limit / 2), (*segments).min(limit / 8));
         tracing::warn!(

@@ -88,8 +88,8 @@ pub struct Settings {
     pub segment_write_once: bool,
     /// `katomic.segment.unwritten.bytes.max`: bytes not yet written to segments above which new writes wait.
     pub segment_unwritten_bytes_max: i64,
-    /// `katomic.segment.open.files.max`: limit on open segment files. The process may use slightly more than twice as
-    /// many file descriptors.
+    /// `katomic.segment.open.files.max`: limit on open segment files. It is lowered to an eighth of `ulimit -n`. The
+    /// process may use slightly more than twice as many file descriptors.
     pub segment_open_files_max: i64,
     /// `katomic.disk.free.bytes.min`: free disk space below which a node refuses writes; at least 64 MiB. Reads
     /// continue, and writes resume once there is space.
@@ -222,7 +222,7 @@ impl Settings {
             segment_tail_bytes: 64 * MIB,
             segment_write_once: true,
             segment_unwritten_bytes_max: 256 * MIB,
-            segment_open_files_max: 1_024,
+            segment_open_files_max: crate::config::limits::OPEN_SEGMENT_FILES_DEFAULT,
             disk_free_bytes_min: if dev { 64 * MIB } else { 512 * MIB },
             log_retained_bytes: 4_096 * MIB,
             recovery_bytes_per_second: 100 * MIB,

@@ -61,6 +61,10 @@ impl File for WithHoles {
         self.own.sync_data()
     }
 
+    fn write_back(&self) -> io::Result<()> {
+        self.own.write_back()
+    }
+
     fn begin_write_back(&self, position: u64, len: u64) {
         self.own.begin_write_back(position, len);
     }

@@ -11,7 +11,6 @@ use crate::segments::partition::{Archived, Evictable, Partition};
 use crate::state::archive::{ArchiveEffect, BundleId, Row};
 
 impl Writer {
-    /// Runs a job. All earlier batches must be written.
     pub(super) fn run_archive_job(&mut self, job: ArchiveJob) -> Result<(), Stop> {
         match job {
             ArchiveJob::Follow(effects) => effects.into_iter().try_for_each(|effect| self.follow(effect)),
@@ -26,7 +25,7 @@ impl Writer {
     fn follow(&mut self, effect: ArchiveEffect) -> Result<(), Stop> {
         let (ArchiveEffect::Sealed(of, _) | ArchiveEffect::Archived { of, .. } | ArchiveEffect::Unarchived(of, _)) =
             effect;
-        self.finish_copies(|id| id == of)?;
+        self.complete(of..=of)?;
         let partition = self.partitions.get(&of).expect("state names only partitions that it has").clone();
         match effect {
             ArchiveEffect::Sealed(_, base) => return self.seal(&partition, base.0),

@@ -150,7 +150,7 @@ impl Writer {
         if !backlog.is_empty() {
             self.copies.backlogs.insert(id, backlog);
         }
-        if batches.is_empty() { Ok(()) } else { self.write(&mut BTreeMap::from([(id, batches)])) }
+        if batches.is_empty() { Ok(()) } else { self.write(id, &batches) }
     }
 
     /// Deletes a run's hidden topic if it is released and no other run reads it.

@@ -1,6 +1,6 @@
 //! The segment writer: the thread that runs the queued jobs in log order, and the only one that appends to segments.
 //!
-//! It groups the queued batches by partition and writes each group with few calls and no fsync. A restart writes them
+//! It gathers the batches of each partition, and writes them with few calls and no fsync. A restart writes them
 //! again from the Raft log, so the files must depend only on that log, and not on how the writes were grouped.
 //!
 //! On a full disk the writer keeps its batches and retries, and no writes are admitted (`Segments::is_full`). Any other
@@ -11,6 +11,7 @@ mod checkpoint;
 mod compact;
 pub(super) mod copies;
 mod evict;
+mod gather;
 mod holes;
 mod install;
 pub(super) mod queue;
@@ -19,6 +20,7 @@ mod sync;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +37,7 @@ use crate::types::{LogIndex, TopicId, TopicPartition};
 use compact::Compactions;
 use copies::Copies;
 use evict::Written;
+use gather::Gathered;
 use holes::Upkeep;
 use queue::Job;
 use removal::{Gone, Removals};
@@ -43,7 +46,7 @@ use removal::{Gone, Removals};
 const SPACE_INTERVAL: Duration = Duration::from_millis(500);
 /// Written bytes that trigger an earlier free-space check.
 const SPACE_INTERVAL_BYTES: usize = 16 << 20;
-/// How soon to retry an eviction or a segment replacement that a pin or a hold has blocked.
+/// How soon to go on with gathered batches or removals, or to retry what a pin or a hold has blocked.
 const TRIM_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Why the writer ends early.
@@ -74,6 +77,7 @@ pub(super) struct Writer {
     removals: Removals,
     compactions: Compactions,
     copies: Copies,
+    gathered: Gathered,
     upkeep: Upkeep,
     written: VecDeque<Written>,
     /// Bytes of `written`.
@@ -103,6 +107,7 @@ impl Writer {
             removals: Removals::default(),
             compactions,
             copies: Copies::default(),
+            gathered: Gathered::default(),
             upkeep: Upkeep::default(),
             written: VecDeque::new(),
             resident_bytes: 0,
@@ -136,13 +141,21 @@ impl Writer {
                 Err(Stop::Failed(failure)) => return self.shared.queue.end(Some(failure), jobs),
             }
         }
-        self.shared.queue.end(None, None);
+        match self.write_gathered(..) {
+            Ok(()) => self.shared.queue.end(self.removals.remove_all_unused(&self.shared).err(), None),
+            Err(Stop::Closed) => self.shared.queue.end(None, None),
+            Err(Stop::Failed(failure)) => self.shared.queue.end(Some(failure), None),
+        }
     }
 
     fn idle_max(&self) -> Option<Duration> {
         if self.copies.is_ready() {
             Some(Duration::ZERO)
-        } else if self.resident_bytes > self.shared.tail_bytes_max || self.compactions.is_held() {
+        } else if self.resident_bytes > self.shared.tail_bytes_max
+            || self.compactions.is_held()
+            || !self.gathered.is_empty()
+            || self.removals.busy_since.is_some()
+        {
             Some(TRIM_INTERVAL)
         } else if self.upkeep.is_busy {
             Some(holes::STEP_PAUSE)
@@ -153,47 +166,46 @@ impl Writer {
     }
 
     fn run_jobs(&mut self, jobs: &mut VecDeque<Job>) -> Result<(), Stop> {
-        let mut runs: BTreeMap<TopicPartition, Vec<TailBatch>> = BTreeMap::new();
         while let Some(job) = jobs.pop_front() {
             match job {
                 Job::Batch(partition, batch) => {
                     if let Some(batch) = self.copies.defer(partition.id, batch) {
-                        runs.entry(partition.id).or_default().push(batch);
+                        self.gathered.push(partition.id, batch);
                     }
                 }
-                Job::Copy(partition, run) => self.begin_copy(partition.id, run),
+                Job::Copy(partition, run) => {
+                    [run.source.id, partition.id].into_iter().try_for_each(|id| self.write_gathered(id..=id))?;
+                    self.begin_copy(partition.id, run);
+                }
                 Job::Create(partition) => self.create(partition),
                 Job::Configure(topic, roll) => {
-                    self.write(&mut runs)?;
-                    self.finish_copies(|id| id.topic == topic)?;
+                    self.complete(all_of(topic))?;
                     self.rolls.insert(topic, roll);
                 }
                 Job::Trim(partition, index, start) => {
-                    self.write(&mut runs)?;
-                    self.finish_copies(|id| id == partition.id)?;
+                    self.complete(partition.id..=partition.id)?;
                     self.drop_below(&partition, index, start);
                 }
                 Job::Compact(partition, pending) => {
-                    self.write(&mut runs)?;
-                    self.finish_copies(|id| id == partition.id)?;
+                    self.complete(partition.id..=partition.id)?;
                     self.compact(&partition, pending);
                 }
                 Job::Compacted(number, step) => self.compacted(number, step)?,
                 Job::Replace(job) => self.replace_for_repair(*job)?,
-                Job::Archive(job) => self.write(&mut runs).and_then(|()| self.run_archive_job(*job))?,
+                Job::Archive(job) => self.run_archive_job(*job)?,
                 Job::Delete(topic, index) => {
-                    self.write(&mut runs)?;
+                    self.write_gathered(all_of(topic))?;
                     self.delete_after_copies(topic, index)?;
                 }
                 Job::Checkpoint(job) => {
-                    if let Err(stop) = self.write(&mut runs) {
+                    if let Err(stop) = self.write_gathered(..) {
                         jobs.push_front(Job::Checkpoint(job));
                         return Err(stop);
                     }
                     self.checkpoint(job)?;
                 }
                 Job::Install(job) => {
-                    if let Err(stop) = self.write(&mut runs).and_then(|()| self.finish_copies(|_| true)) {
+                    if let Err(stop) = self.write_gathered(..).and_then(|()| self.finish_copies(|_| true)) {
                         jobs.push_front(Job::Install(job));
                         return Err(stop);
                     }
@@ -201,10 +213,10 @@ impl Writer {
                 }
                 #[cfg(test)]
                 Job::Flush(done) => {
-                    self.write(&mut runs)?;
+                    self.write_gathered(..)?;
                     self.try_finish_copies(|_| true)?;
                     self.trim();
-                    self.removals.remove_unused(&self.shared).map_err(Stop::Failed)?;
+                    self.removals.remove_all_unused(&self.shared).map_err(Stop::Failed)?;
                     while self.free_linked_space()? {}
                     let _ = done.send(());
                 }
@@ -212,7 +224,13 @@ impl Writer {
                 Job::Settle(done) => self.settle(done),
             }
         }
-        self.write(&mut runs)
+        self.write_due()
+    }
+
+    /// Writes everything that earlier jobs have appended to these partitions.
+    fn complete(&mut self, of: RangeInclusive<TopicPartition>) -> Result<(), Stop> {
+        self.write_gathered(of.clone())?;
+        self.finish_copies(|id| of.contains(&id))
     }
 
     fn create(&mut self, partition: Arc<Partition>) {
@@ -221,13 +239,11 @@ impl Writer {
         self.partitions.insert(partition.id, partition);
     }
 
-    fn write(&mut self, runs: &mut BTreeMap<TopicPartition, Vec<TailBatch>>) -> Result<(), Stop> {
-        for (id, batches) in std::mem::take(runs) {
-            let partition = self.partitions.get(&id).expect("batches come between create and delete").clone();
-            self.copies.owed_bytes += self.write_batches(&partition, &batches)?;
-            let bytes = batches.iter().map(TailBatch::memory_bytes).sum();
-            self.note_written(Written { partition, through: self.bounds[&id].1, bytes });
-        }
+    fn write(&mut self, id: TopicPartition, batches: &[TailBatch]) -> Result<(), Stop> {
+        let partition = self.partitions.get(&id).expect("batches come between create and delete").clone();
+        self.copies.owed_bytes += self.write_batches(&partition, batches)?;
+        let bytes = batches.iter().map(TailBatch::memory_bytes).sum();
+        self.note_written(Written { partition, through: self.bounds[&id].1, bytes });
         Ok(())
     }
 
@@ -406,9 +422,11 @@ fn partitions_of(
     partitions: &BTreeMap<TopicPartition, Arc<Partition>>,
     topic: TopicId,
 ) -> impl Iterator<Item = TopicPartition> {
-    let first = TopicPartition { topic, partition: 0 };
-    let last = TopicPartition { topic, partition: i32::MAX };
-    partitions.range(first..=last).map(|(id, _)| *id)
+    partitions.range(all_of(topic)).map(|(id, _)| *id)
+}
+
+fn all_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
+    TopicPartition { topic, partition: 0 }..=TopicPartition { topic, partition: i32::MAX }
 }
 
 fn error_of(path: PathBuf, stop: &Stop) -> super::SegmentError {

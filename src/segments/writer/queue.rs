@@ -258,6 +258,13 @@ impl Queue {
         waiting.closed
     }
 
+    /// Returns whether batches have arrived since the writer took its jobs, and so few that they can wait.
+    pub(super) fn has_light_load(&self) -> bool {
+        let waiting = self.waiting.lock();
+        let bytes_max = self.unwritten_max.load(Ordering::Relaxed) / 4;
+        (1..bytes_max).contains(&waiting.bytes) && !waiting.urgent && !waiting.closed && !self.is_out_of_space()
+    }
+
     /// Makes the writer finish the queued jobs and exit.
     pub(in crate::segments) fn close(&self) {
         self.waiting.lock().closed = true;

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::os::Instant;
 use crate::segments::Segments;
@@ -16,6 +17,14 @@ use crate::segments::format::segment::{Kind, SegmentName};
 use crate::segments::partition::Partition;
 use crate::segments::shared::Shared;
 use crate::types::{LogIndex, TopicId, TopicPartition};
+
+/// How long one round of the writer removes files while space is plentiful. Freeing their blocks delays the syncs of
+/// the Raft log, so the disk gets a pause in between. Unit tests expect all removals by the end of a checkpoint.
+const ROUND_TIME: Duration = Duration::from_millis(if cfg!(test) { 60_000 } else { 5 });
+/// The free space above the minimum that counts as plentiful.
+const PLENTY_BYTES: i64 = 4 << 30;
+/// The time after which removals are no longer spread out, because they do not keep up.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Obsolete files, which no later manifest will list.
 pub(in crate::segments) enum Gone {
@@ -36,6 +45,8 @@ pub(super) struct Removals {
     leftovers: Vec<Leftover>,
     /// Items of `leftovers` that the newest manifest omits, each with the index of the first checkpoint that omits it.
     unnamed_leftovers: Vec<(LogIndex, Leftover)>,
+    /// Since when rounds have left files that could be removed.
+    pub busy_since: Option<Instant>,
 }
 
 /// A replaced file in a partition's live folder. Its path is valid only until the topic is deleted.
@@ -96,9 +107,24 @@ impl Removals {
         self.unnamed_leftovers.extend(self.leftovers.drain(..).map(|leftover| (index, leftover)));
     }
 
+    /// Does one round's share of the removals.
+    pub(super) fn remove_unused(&mut self, shared: &Shared) -> Result<(), String> {
+        let (began, busy_since) = (Instant::now(), self.busy_since.take());
+        let has_time =
+            shared.queue.headroom() > PLENTY_BYTES && busy_since.is_none_or(|at| at.elapsed() < BUSY_TIME_MAX);
+        let is_over = || has_time && began.elapsed() >= ROUND_TIME;
+        self.remove_until(shared, is_over)?;
+        self.busy_since = is_over().then(|| busy_since.unwrap_or(began));
+        Ok(())
+    }
+
+    pub(super) fn remove_all_unused(&mut self, shared: &Shared) -> Result<(), String> {
+        self.remove_until(shared, || false)
+    }
+
     /// Unlinks the files that the newest manifest omits, unless a reader's pin or a checkpoint transfer still needs
     /// them. Transfers of later checkpoints do not hold them, so a series of transfers cannot keep them forever.
-    pub(super) fn remove_unused(&mut self, shared: &Shared) -> Result<(), String> {
+    fn remove_until(&mut self, shared: &Shared, is_over: impl Fn() -> bool) -> Result<(), String> {
         let none = self.unnamed.is_empty() && self.unnamed_leftovers.is_empty();
         if none {
             return Ok(());
@@ -109,9 +135,12 @@ impl Removals {
             remove_file(shared, &path)?;
             shared.files.forget_segment(of, name);
             shared.files.linked.forget_segment((of, name));
+            if is_over() {
+                return Ok(());
+            }
         }
         while let Some((since, (index, _))) = self.unnamed.front() {
-            if is_held(*since) || shared.pins.least().is_none_or(|least| least < *index) {
+            if is_over() || is_held(*since) || shared.pins.least().is_none_or(|least| least < *index) {
                 return Ok(());
             }
             match self.unnamed.pop_front() {

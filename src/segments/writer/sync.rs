@@ -1,10 +1,17 @@
 //! Syncs the files and folders that the next manifest will list.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Stop, Writer};
+use crate::os::Instant;
 use crate::segments::files::in_parallel;
 use crate::segments::format::segment::Kind;
+
+/// The longest time for which syncs take turns with those of the Raft log.
+const SPREAD_MAX: Duration = Duration::from_secs(10);
+/// The syncs after which it shows whether clients are writing.
+const FIRST_SYNCS: usize = if cfg!(test) { 2 } else { 32 };
 
 /// Which indexes to sync together with the log files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +23,7 @@ pub(super) enum Indexes {
 }
 
 impl Writer {
-    /// Syncs everything that was written since the last call. Uses several threads if there are many files, because no
-    /// batches are written until all syncs have finished.
+    /// Syncs everything that was written since the last call. No batches are written meanwhile.
     pub(super) fn sync(&mut self, indexes: Indexes) -> Result<(), Stop> {
         let mut dirty = Vec::new();
         for (id, base) in std::mem::take(&mut self.dirty) {
@@ -36,15 +42,32 @@ impl Writer {
         let folders = std::mem::take(&mut self.dirty_folders);
         let folders: Vec<_> = folders.iter().map(|id| self.files().folder(&self.partitions[id])).collect();
         let files = self.files();
-        in_parallel(&dirty, |(partition, name, kind)| {
+        self.spread(&dirty, |(partition, name, kind)| {
             let synced = files.sync(partition, *name, *kind);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", files.path(partition, *name, *kind).display())))
         })?;
-        in_parallel(&folders, |folder| {
+        self.spread(&folders, |folder| {
             let synced = files.disk().sync_dir(folder);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", folder.display())))
         })?;
         if self.root_dirty || self.renamed { self.sync_root() } else { Ok(()) }
+    }
+
+    /// Runs `sync` for every item. Under a light load it runs one at a time, and leaves the disk to the Raft log for as
+    /// long in between. Without a load, or once batches pile up, it runs the rest on several threads.
+    fn spread<T: Sync>(&self, all: &[T], sync: impl Fn(&T) -> Result<(), Stop> + Sync) -> Result<(), Stop> {
+        let (began, queue) = (Instant::now(), &self.shared.queue);
+        for (done, item) in all.iter().enumerate() {
+            if done >= FIRST_SYNCS && (!queue.has_light_load() || began.elapsed() >= SPREAD_MAX) {
+                return in_parallel(&all[done..], sync);
+            }
+            let started = Instant::now();
+            sync(item)?;
+            if done >= FIRST_SYNCS {
+                queue.pause(started.elapsed());
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn sync_root(&mut self) -> Result<(), Stop> {

@@ -169,7 +169,13 @@ pub(super) const OWN: &[Setting] = &[
         "Whether retention, compaction and expiry are paused.",
     ),
     setting("katomic.scrub.bytes.per.second", Long, Some("8388608"), Any, "How fast segments are checked for damage."),
-    setting("katomic.segment.open.files.max", Long, Some("1024"), Any, "Limit on open segment files."),
+    setting(
+        "katomic.segment.open.files.max",
+        Long,
+        Some("32768"),
+        Any,
+        "Limit on open segment files. It is lowered to an eighth of ulimit -n.",
+    ),
     setting(
         "katomic.segment.tail.bytes",
         Long,
