@@ -139,3 +139,30 @@ fn segments_replaced_by_compaction_are_deleted_without_further_writes() {
         !sizes.is_empty() && sizes.iter().sum::<u64>() < 2 << 20
     });
 }
+
+#[test]
+fn hourly_segments_with_one_key_each_are_merged_unless_retention_may_delete_them() {
+    let settings = ["log.cleaner.backoff.ms=50", "katomic.checkpoint.interval.ms=200"];
+    let Some(mut broker) = Broker::own(&settings) else { return };
+    let time = |hour: i64| 1_700_000_000_000 + hour * 3_600_000;
+    let [apart, merged] = ["compact,delete", "compact"].map(|policy| {
+        let always = [("segment.ms", "60000"), ("retention.ms", "-1"), ("min.cleanable.dirty.ratio", "0")];
+        let topic = broker.topic_with(1, &[&always[..], &[("cleanup.policy", policy)]].concat());
+        let mut client = broker.connect();
+        for hour in 0..153 {
+            let batch = keyed(time(hour), Compression::None, &[(Some(&hour.to_string()), Some("value"))]);
+            assert_eq!(client.produce(&topic, batch).error_code, 0);
+        }
+        topic
+    });
+    broker.restart();
+    let bytes = |topic: &m::TopicName| broker.segment_sizes(topic).iter().sum::<u64>();
+    until("the merge", || {
+        broker.segment_sizes(&apart).len() == 153
+            && bytes(&merged) == bytes(&apart)
+            && broker.segment_sizes(&merged).len() <= 50
+    });
+    let mut client = broker.connect();
+    assert_eq!(stored(&mut client, &merged), Vec::from_iter((0..153).map(|offset| (offset, "value".to_owned()))));
+    assert_eq!(list(&mut client, &merged, 0, time(70) - 1, 5), (0, time(70), 70));
+}

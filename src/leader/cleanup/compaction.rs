@@ -4,6 +4,7 @@
 //! decides from its own files and proposes a partition and an offset. Every replica then compacts up to that offset
 //! (`segments/compaction/mod.rs`).
 
+use super::merging::due_merges;
 use super::retention::RetentionHandler;
 use crate::config::limits::{PROPOSALS_IN_FLIGHT_MAX, TRIMS_PER_ENTRY_MAX};
 use crate::leader::EventContext;
@@ -42,7 +43,7 @@ impl Thresholds {
 }
 
 impl RetentionHandler<'_> {
-    /// Proposes compactions, unless retention is paused or the clock has jumped.
+    /// Proposes merges and compactions, unless retention is paused or the clock has jumped.
     pub fn compact(&mut self, cx: &mut EventContext<'_>, facts: &[PartitionFacts]) {
         let (machine, now) = (cx.machine, cx.now);
         if self.deletion_time.ahead_ms(now).is_some() {
@@ -56,7 +57,9 @@ impl RetentionHandler<'_> {
             facts.iter().filter_map(|of| due_compaction(machine, now.wall_ms, of)).collect();
         found.sort_by(|(one, _), (other, _)| other.total_cmp(one));
         let found: Vec<Compact> = found.into_iter().map(|(_, compact)| compact).collect();
-        for part in found.chunks(TRIMS_PER_ENTRY_MAX) {
+        let merges: Vec<Compact> = facts.iter().flat_map(|of| due_merges(machine, of)).collect();
+        // They take separate entries, because a segment is processed at most once for each.
+        for part in merges.chunks(TRIMS_PER_ENTRY_MAX).chain(found.chunks(TRIMS_PER_ENTRY_MAX)) {
             if self.proposals.len() >= PROPOSALS_IN_FLIGHT_MAX {
                 // The next check finds the rest.
                 break;

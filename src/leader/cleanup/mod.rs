@@ -2,7 +2,8 @@
 
 pub(super) mod clock_guard;
 mod compaction;
-pub(super) mod expiry;
+pub(crate) mod expiry;
 pub(super) mod kept_retention;
+mod merging;
 pub(super) mod retention;
 pub mod retention_window;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::state::command::Compact;
 use crate::types::LogIndex;
 
 /// A compaction that an entry requested and that this node has not finished.
@@ -15,4 +16,11 @@ pub(in crate::segments) struct Pending {
     pub now_ms: i64,
     /// How long tombstones are kept after their first compaction (`delete.retention.ms`).
     pub delete_retention_ms: i64,
+}
+
+impl Pending {
+    /// Returns the first offset to merge, if this is a merge.
+    pub fn merged_from(&self) -> Option<i64> {
+        Compact::merged_from(self.delete_retention_ms)
+    }
 }

@@ -21,7 +21,8 @@ use crate::segments::writer::queue::{Job, ReplaceJob};
 const APPLY_WITHIN: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 2_000 });
 const APPLY_POLL: Duration = Duration::from_millis(10);
 
-/// A local segment, and what compaction made of it on the other replica: None if it left no record.
+/// A local segment, and what compaction made of it on the other replica: None if it left no record. A merged segment
+/// is listed with the first one that it replaces.
 type Change = (Segment, Option<Segment>);
 
 impl Repair<'_> {
@@ -93,14 +94,22 @@ impl Shared {
 /// Returns the changes that bring the local segments, up to and including `damaged`, to the other replica's state.
 /// Returns None if they would not replace the damaged file, or if the two lists are not versions of the same segments.
 fn plan(own: &[Segment], theirs: &[Segment], damaged: &Segment) -> Option<Vec<Change>> {
-    let mut changes = Vec::new();
+    let (mut changes, mut merged_until, (_, sealed)) = (Vec::new(), i64::MIN, own.split_last()?);
     for own in own.iter().take_while(|own| own.base <= damaged.base) {
+        if own.base < merged_until {
+            continue;
+        }
         // A replica without a later segment is behind. It has not removed this one.
         let their = theirs.get(theirs.partition_point(|their| their.next <= own.base))?;
         if their.base >= own.next {
             changes.push((*own, None));
         } else if (their.base, their.next) != (own.base, own.next) {
-            return None;
+            let last = sealed.iter().find(|last| last.next == their.next)?;
+            if their.base != own.base || their.compacted.written_by <= own.compacted.by.max(last.compacted.by) {
+                return None;
+            }
+            changes.push((*own, Some(*their)));
+            merged_until = their.next;
         } else if their.compacted.by > own.compacted.by {
             let mut same_files = *own;
             (same_files.compacted.by, same_files.compacted.horizon_ms) =
@@ -112,5 +121,6 @@ fn plan(own: &[Segment], theirs: &[Segment], damaged: &Segment) -> Option<Vec<Ch
         }
     }
     let (last, new) = changes.last()?;
-    (last.name() == damaged.name() && new.is_none_or(|new| new.name() != damaged.name())).then_some(changes)
+    let is_replaced = last.name() == damaged.name() && new.is_none_or(|new| new.name() != damaged.name());
+    (is_replaced || damaged.base < merged_until).then_some(changes)
 }

@@ -33,7 +33,7 @@ pub(in crate::segments) enum Step {
 pub(in crate::segments) struct Replaced {
     /// The segment that is replaced.
     pub old: SegmentName,
-    /// Its replacement, or None if no record remains.
+    /// Its replacement, or None if no record remains. A merged one also replaces the later segments within its offsets.
     pub new: Option<Segment>,
     /// The new files, if the segment was rewritten.
     pub draft: Option<Draft>,

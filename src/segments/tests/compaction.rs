@@ -49,12 +49,12 @@ impl World {
         lines
     }
 
-    fn offsets(&self) -> Vec<i64> {
+    pub(super) fn offsets(&self) -> Vec<i64> {
         self.lines(OF, 700).into_iter().map(|(offset, ..)| offset).collect()
     }
 
     /// Offsets behind the segments that are not appended to.
-    fn sealed(&self) -> Vec<i64> {
+    pub(super) fn sealed(&self) -> Vec<i64> {
         self.flush();
         let segments = self.segments.facts(&[OF]).remove(0).segments;
         segments.split_last().map_or(Vec::new(), |(_, sealed)| sealed.iter().map(|segment| segment.next.0).collect())

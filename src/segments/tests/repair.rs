@@ -191,7 +191,7 @@ fn a_failed_sync_of_a_repair_stops_the_node() {
 }
 
 /// Returns a replica with four batches in each segment. Compaction empties the second segment and thins out the others.
-fn keyed_replica(seed: u64) -> World {
+pub(super) fn keyed_replica(seed: u64) -> World {
     let mut world = World::new(seed);
     let record = |key: &str| batch(0, 0, &[(Some(key), Some("value"))]);
     world.settings = settings(4 * record("a").size_bytes() as u64);
@@ -200,19 +200,19 @@ fn keyed_replica(seed: u64) -> World {
     from_files(world)
 }
 
-fn compacted(mut world: World) -> World {
+pub(super) fn compacted(mut world: World) -> World {
     world.compact(20, 0);
     assert!(world.settle());
     world.checkpoint().unwrap();
     world
 }
 
-fn log_at(world: &World, base: u64) -> PathBuf {
+pub(super) fn log_at(world: &World, base: u64) -> PathBuf {
     let is_it = |path: &String| path.contains(&format!("/{base:020}.")) && path.ends_with(".log");
     files(&world.disk).into_keys().find(is_it).expect("there is such a segment").into()
 }
 
-fn assert_compacts_like(world: &World, good: &World) {
+pub(super) fn assert_compacts_like(world: &World, good: &World) {
     assert!(world.settle());
     world.checkpoint().unwrap();
     assert_eq!(world.segments.compactions(), 0);

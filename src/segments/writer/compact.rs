@@ -59,10 +59,18 @@ impl Compactions {
     }
 }
 
-/// Returns the sealed segments that a compaction covers, oldest first. Returns none if all were compacted before.
+/// Returns the sealed segments that a compaction or a merge covers, oldest first, or none if it has nothing to do.
 fn segments_of(list: &SegmentList, pending: Pending) -> Vec<Segment> {
     let sealed = list.live().split_last().map_or(&[][..], |(_, sealed)| sealed);
     let is_due = |segment: &&Segment| segment.next <= pending.upto && segment.compacted.by < pending.index.0;
+    if let Some(from) = pending.merged_from() {
+        let run: Vec<Segment> =
+            sealed.iter().filter(|it| from <= it.base && it.next <= pending.upto).copied().collect();
+        let fits =
+            run.iter().map(|segment| segment.len).sum::<u64>().max(pending.upto.abs_diff(from)) <= i32::MAX as u64;
+        let is_clean = run.iter().all(|segment| segment.compacted.by > 0 && is_due(&segment));
+        return if run.len() > 1 && fits && is_clean { run } else { Vec::new() };
+    }
     let due: Vec<Segment> = sealed.iter().filter(is_due).copied().collect();
     if due.iter().any(|segment| segment.compacted.by == 0) { due } else { Vec::new() }
 }
@@ -75,7 +83,9 @@ impl Writer {
             if self.compactions.parked.remove(&partition.id) || list.pending.is_empty() {
                 self.compactions.waiting.push_back(partition.id);
             }
-            if list.pending.len() >= COMPACTIONS_WAITING_MAX {
+            // A compaction covers the one before it. A merge is never left out, because no later one need cover it.
+            let is_covered = |last: &Pending| last.merged_from().or(pending.merged_from()).is_none();
+            if list.pending.len() >= COMPACTIONS_WAITING_MAX && list.pending.back().is_some_and(is_covered) {
                 list.pending.pop_back();
             }
             list.pending.push_back(pending);
@@ -215,19 +225,16 @@ impl Writer {
             self.removals.keep(|of, leftover| (of, leftover) == (partition.id, name));
             self.move_draft(partition, draft, new)?;
         }
-        let is_other = new.is_none_or(|new| new.name() != *old);
-        {
-            let mut list = partition.files.lock();
-            let at = list.segments.iter().position(|segment| segment.name() == *old).expect("it was just found");
-            match new {
-                Some(new) => list.segments[at] = *new,
-                None => drop(list.segments.remove(at)),
-            }
-        }
-        if is_other {
+        let replaced: Vec<Segment> = {
+            let (all, next) = (&mut partition.files.lock().segments, new.unwrap_or(before).next);
+            let at = all.partition_point(|segment| segment.base < before.base);
+            let merged = all[at + 1..].partition_point(|segment| segment.base < next);
+            all.splice(at..=at + merged, *new).collect()
+        };
+        for old in replaced.iter().filter(|old| new.is_none_or(|new| new.name() != old.name())) {
             self.dirty.remove(&(partition.id, old.base));
-            self.removals.note_leftovers(&self.shared, partition, *old);
-            self.compactions.evict_tail(partition.id, before.next);
+            self.removals.note_leftovers(&self.shared, partition, old.name());
+            self.compactions.evict_tail(partition.id, old.next);
         }
         Ok(())
     }

@@ -61,6 +61,7 @@ impl Command {
     /// [`Command::RaiseFeatureLevel`] is the exception: it needs every member to support the level that it names.
     pub fn feature_level(&self) -> FeatureLevel {
         match self {
+            Command::Compact(list) if list.iter().any(super::Compact::is_merge) => FeatureLevel::AGEING,
             Command::Produce(_)
             | Command::OffsetCommit(_)
             | Command::InitProducerId(_)

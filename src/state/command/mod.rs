@@ -8,6 +8,7 @@
 
 pub mod atomic;
 mod batch;
+mod compact;
 mod feature_level;
 pub mod link;
 pub(crate) mod queue;
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 pub use super::groups::GroupChange;
 use crate::types::{LogIndex, Offset, PartitionId, ProducerIdAndEpoch, RecordBatch, Refusal, TopicId, TopicPartition};
 pub use batch::Batch;
+pub use compact::Compact;
 pub use feature_level::FeatureLevel;
 pub use stage_effects::StageEffects;
 pub(crate) use stage_effects::{AbortedRow, BatchRef, CommittedRun, Location};
@@ -484,15 +486,4 @@ pub enum Outcome {
     Link(Result<(), String>, Vec<TopicId>),
     /// Queue: a refusal means that nothing was applied. An atomic write with `acks` has `Atomic`.
     Queue(Result<(), Refusal>),
-}
-
-/// Compacts the segments of a partition that end at or before an offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compact {
-    /// The partition.
-    pub of: TopicPartition,
-    /// The exclusive end of the compacted range. It is a segment boundary.
-    pub upto: Offset,
-    /// `delete.retention.ms`: how long after the entry's time a tombstone stays, if this is its first compaction.
-    pub delete_retention_ms: i64,
 }

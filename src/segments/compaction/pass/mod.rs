@@ -5,6 +5,8 @@
 //! An abort marker stays: a running fetch may still report its transaction, and the client would then hide the next
 //! one.
 
+mod merge;
+
 use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
@@ -109,6 +111,9 @@ impl<'a> Passes<'a> {
     }
 
     pub(super) fn run(&mut self) -> Result<(), Ended> {
+        if self.work.pending.merged_from().is_some() {
+            return self.with_space(Self::merge);
+        }
         let mut from = i64::MIN;
         loop {
             self.passes += 1;
@@ -117,7 +122,7 @@ impl<'a> Passes<'a> {
                 if until.is_some_and(|until| self.sources[at].segment.base >= until) {
                     break;
                 }
-                self.compact_segment(at, until)?;
+                self.with_space(|passes| passes.filter_segment(at, until))?;
                 if until.is_none() {
                     self.submit(at);
                 }
@@ -164,12 +169,11 @@ impl<'a> Passes<'a> {
         Ok(None)
     }
 
-    /// Drops the records of a segment that the key map supersedes. Waits and retries while the disk is full.
-    fn compact_segment(&mut self, at: usize, until: Option<i64>) -> Result<(), Ended> {
+    /// Writes a draft. Waits and retries while the disk is full.
+    fn with_space(&mut self, write: impl Fn(&mut Self) -> Result<(), Stopped>) -> Result<(), Ended> {
         let mut waits = false;
         loop {
-            let result = self.filter_segment(at, until);
-            match result {
+            match write(self) {
                 Err(Stopped::Write(error)) if is_no_space(&error) => {
                     if !waits {
                         tracing::warn!(topic = %self.work.partition.topic, "compaction waits for space on the disk");
@@ -196,6 +200,7 @@ impl<'a> Passes<'a> {
         }
     }
 
+    /// Drops the records of a segment that the key map supersedes.
     fn filter_segment(&mut self, at: usize, until: Option<i64>) -> Result<(), Stopped> {
         let Some(mut batches) = self.open(at)? else {
             self.sources[at].gone = true;
@@ -249,15 +254,18 @@ impl<'a> Passes<'a> {
         self.shared.compactor.pause(self.work.number, PAUSE)
     }
 
-    /// Starts a draft of a segment, and copies the unchanged batches before `position` into it.
-    fn begin_draft(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
-        let Segment { base, len, .. } = self.sources[at].segment;
+    fn new_draft(&mut self, base: i64, bytes: u64) -> Result<Rewriting, Stopped> {
         let files = &self.shared.files;
         let draft = Draft::new(files.folder(&self.work.partition), self.work.pending.index.0, self.drafts);
         self.drafts += 1;
         self.draft = Some(draft.clone());
-        let out = Rewriting::begin(files.disk().clone(), files.dir(), draft, base, len);
-        let mut out = out.map_err(Stopped::Write)?;
+        Rewriting::begin(files.disk().clone(), files.dir(), draft, base, bytes).map_err(Stopped::Write)
+    }
+
+    /// Starts a draft of a segment, and copies the unchanged batches before `position` into it.
+    fn begin_draft(&mut self, at: usize, position: u64) -> Result<Rewriting, Stopped> {
+        let Segment { base, len, .. } = self.sources[at].segment;
+        let mut out = self.new_draft(base, len)?;
         // A segment that retention has removed meanwhile is discarded by the writer, whatever the draft holds.
         let Some(mut before) = self.open(at)? else { return Ok(out) };
         while before.place().position < position
