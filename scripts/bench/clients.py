@@ -33,10 +33,13 @@ class Sample:
     at: float
     cpu_seconds: float
     ticks: list[int]
+    disk_writes: int
 
     @staticmethod
     def of(server: Server) -> "Sample":
-        return Sample(time.monotonic(), server.cpu_seconds(), ticks())
+        disks = (disk for disk in Path("/sys/block").iterdir() if (disk / "device").exists())
+        writes = sum(int((disk / "stat").read_text().split()[4]) for disk in disks)
+        return Sample(time.monotonic(), server.cpu_seconds(), ticks(), writes)
 
 
 def follow(lines: Iterable[str], server: Server) -> Run:
@@ -55,6 +58,8 @@ def follow(lines: Iterable[str], server: Server) -> Run:
             if len(samples) == 2 and rate:
                 begin, end = samples
                 run.metrics["cpu_us"] = 1e6 * (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at) / rate
+                run.metrics["cores"] = (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at)
+                run.metrics["disk_writes"] = (end.disk_writes - begin.disk_writes) / (end.at - begin.at)
                 run.stolen = (end.ticks[7] - begin.ticks[7]) / max(1, sum(end.ticks) - sum(begin.ticks))
             return run
     return Run({}, [f"the client ended without a result: {last.strip()}"])

@@ -11,6 +11,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import FuncFormatter, LogLocator, NullFormatter
 from rounds import Results
 from stages import BULK_PRODUCERS, PRODUCERS, RATES, READERS
+from steady import WINDOW_SECONDS
 
 # The same results give the same file, and its text stays text.
 rcParams.update({"svg.hashsalt": "katomic", "svg.fonttype": "none", "font.size": 10})
@@ -90,10 +91,20 @@ def shared(results: Results) -> Axes:
     return right
 
 
+def steady(results: Results) -> Axes:
+    axes = start(f"The slowest small write of every {WINDOW_SECONDS} s, under a steady load", "seconds", "ms")
+    row = results.get("3-steady-kafka")
+    for label, _, side, colour in SERVERS:
+        windows = {WINDOW_SECONDS * at: row.values(side, f"window_{at}_max_ms") for at in range(1000)}
+        if seconds := [at for at, values in windows.items() if values]:
+            curve(axes, label, colour, seconds, [windows[at] for at in seconds])
+    return axes
+
+
 def draw(results: Results, folder: Path) -> None:
     """Writes the plots that have data."""
     folder.mkdir(exist_ok=True)
-    for plot in (latency, throughput, worker, shared):
+    for plot in (latency, throughput, worker, shared, steady):
         axes = plot(results)
         if axes.lines:
             axes.legend(frameon=False, loc="center left", bbox_to_anchor=(1, 0.5), fontsize=9)

@@ -129,10 +129,11 @@ def shaped(megabits: int, out: Path) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def kafka(nodes: int, variant: str, out: Path) -> Iterator[Server]:
+def kafka(nodes: int, variant: str, out: Path, *settings: str) -> Iterator[Server]:
     """Runs Apache Kafka. The variant is plain, tuned, fsync or tv1."""
     launcher, data = Path(os.environ["BENCH_KAFKA"]), out / "kafka"
     flags = {"tuned": ["--set", "add.partitions.to.txn.retry.backoff.ms=1"], "fsync": ["--fsync"]}.get(variant, [])
+    flags += [word for setting in settings for word in ("--set", setting)]
     try:
         single = ["--single"] if nodes == 1 else []
         address = run(launcher / "up", "--fresh", "--data", data, "--port", KAFKA_PORT, *single, *flags).strip()

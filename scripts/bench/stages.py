@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 import clients
 import servers
+import steady
 import warmup
 from rounds import Results, Row, Side
 from servers import Katomic, Server, Setup
@@ -53,10 +54,13 @@ class Form:
     window: float = 5
     # Kafka's turns with transactions on three nodes are this many times as long. Short ones understate its rate.
     stretch: float = 7
+    # Turns under a steady load are this many times as long, and so span three checkpoints.
+    steady_stretch: float = 90
+    deleted_mb: int = 5369
 
 
 QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50, window=0)
-QUICK.stretch = 1
+QUICK.stretch, QUICK.steady_stretch, QUICK.deleted_mb = 1, 10, 50
 
 
 class Stage:
@@ -167,6 +171,30 @@ def shared(stage: Stage, pair: dict[str, Server]) -> None:
     for readers in (100, 1000, 1):
         flags = f"-readers {readers} -rate {READERS[readers]}"
         stage.measure(f"readers-{readers}", {label: franz_go(server, flags) for label, server in pair.items()})
+
+
+def measure_steady(stage: Stage, name: str, sides: dict[str, Side]) -> None:
+    seconds = stage.form.steady_stretch * stage.form.duration
+    stage.results.measure(f"3-{name}", sides, stage.form.rounds, seconds / 12, seconds)
+
+
+def steady_spreads(stage: Stage) -> None:
+    flags = {str(spread): f"-steady {steady.RATE} -spread {spread}" for spread in steady.SPREADS}
+    measure_steady(stage, "steady", {name: steady.on_new_cluster(it, stage.results.out) for name, it in flags.items()})
+
+
+def steady_deletion(stage: Stage) -> None:
+    flags = f"-steady {steady.RATE} -delete-mb {stage.form.deleted_mb}"
+    measure_steady(stage, "steady-deletion", {"katomic": steady.on_new_cluster(flags, stage.results.out)})
+
+
+def steady_against_kafka(stage: Stage) -> None:
+    """The load is lower, so that Kafka does not saturate two cores."""
+    flags, out = "-steady 1000 -spread 12", stage.results.out
+    server = stage.stack.enter_context(servers.kafka(3, "tuned", out, steady.RETENTION))
+    kafka = Side(server, functools.partial(steady.turn, server, flags, out))
+    stage.warm_kafka("steady", kafka, stage.form.first_window)
+    measure_steady(stage, "steady-kafka", {"katomic": steady.on_new_cluster(flags, out), "kafka": kafka})
 
 
 def sessions(stage: Stage) -> None:
@@ -352,6 +380,9 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "realistic"): realistic,
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},
     (3, "shared"): lambda stage: shared(stage, with_warm_kafka(stage, "tuned")),
+    (3, "steady"): steady_spreads,
+    (3, "steady-deletion"): steady_deletion,
+    (3, "steady-kafka"): steady_against_kafka,
     (3, "sessions"): sessions,
     (3, "distant"): distant,
     (3, "shaped"): shaped,
@@ -366,6 +397,6 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
-# "shared" is a part of "tuned", and "shaped" needs root.
-ON_REQUEST = ("baseline", "listeners", "shared", "shaped")
+# "shared" is a part of "tuned", "shaped" needs root, and the steady stages take two hours.
+ON_REQUEST = ("baseline", "listeners", "shared", "shaped", "steady", "steady-deletion", "steady-kafka")
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from rounds import Results, Row
 from stages import BULK_PRODUCERS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
+from steady import SPREADS
 
 NAMES = {
     "kafka": "Kafka",
@@ -18,6 +19,7 @@ NAMES = {
     "small": "alone",
     "bulk": "alone",
     "narrow": "4 partitions",
+    "12": "12 partitions",
     "little": "a nearly empty node",
 }
 CLIENTS = {
@@ -71,7 +73,7 @@ def line(row: Row, figure: Figure) -> list[str]:
         target = f"{'≥' if more else '≤'} {figure.target:g}{'' if is_met else ', **missed**'}"
     ours, theirs = (number(row.median(side, figure.metric)) for side in (figure.ours, figure.peer))
     cpu = " / ".join(filter(None, (number(row.median(side, "cpu_us")) for side in (figure.ours, figure.peer))))
-    has_no_cpu = figure.metric.endswith("p99_ms") or figure.metric in ("write_p50_ms", "cpu_us")
+    has_no_cpu = "steady" in figure.row or figure.metric.endswith(("p99_ms", "write_p50_ms", "cpu_us"))
     peer = f"{NAMES.get(figure.peer, figure.peer)}: {theirs}"
     return [figure.title, ours, peer, spread(ratios), target, "" if has_no_cpu else cpu]
 
@@ -127,6 +129,29 @@ def shared() -> Iterator[Figure]:
         title = f"{readers:,} reader{'s' * (readers > 1)}: delivery p50, ms"
         yield Figure(title, f"3-readers-{readers}", "delivery_p50_ms", target=0.5 if readers > 1 else None)
     yield Figure("10 readers of 1,000 partitions: server CPU for a write, µs", "3-sessions", "cpu_us", "narrow", 1.5)
+
+
+def steady() -> Iterator[Figure]:
+    tail = {"write_p50_ms": "p50", "write_p99_ms": "p99", "write_p999_ms": "p99.9", "write_max_ms": "maximum"}
+    titles = {"disk_writes": "disk writes a second", "cores": "server cores"}
+    titles |= {metric: f"small write {name}, ms" for metric, name in tail.items()}
+    targets: dict[int, dict[str, float]] = {
+        1000: {"disk_writes": 2, "cores": 1.4, "write_p50_ms": 1.3, "write_p99_ms": 1.3},
+        10_000: {"disk_writes": 4},
+    }
+    for count, limits in targets.items():
+        for metric, title in titles.items():
+            yield Figure(f"{count:,} partitions: {title}", "3-steady", metric, "12", limits.get(metric), str(count))
+    for metric, title in list(titles.items())[1:]:
+        target = 0.3 if "p99" in metric else None
+        yield Figure(f"1,000 records a second: {title}", "3-steady-kafka", metric, target=target)
+
+
+def steady_events(results: Results) -> str:
+    events = [(f"a checkpoint, {count:,} partitions", "3-steady", str(count)) for count in SPREADS]
+    events.append(("the removal of a deleted topic's files", "3-steady-deletion", "katomic"))
+    found = ((title, results.get(row).values(side, "event_p99_ratio")) for title, row, side in events)
+    return table("the 5 s of | p99 ÷ that of the other time", ([title, spread(it)] for title, it in found if it))
 
 
 def one_node() -> Iterator[Figure]:
@@ -233,6 +258,8 @@ def all_tables(results: Results) -> dict[str, str]:
         "three-nodes": comparisons(results, three_nodes()),
         "shared": comparisons(results, shared()),
         "shaped": comparisons(results, beside_bulk("3-shaped", f"{SHAPED_MEGABITS} Mbit/s")),
+        "steady": comparisons(results, steady()),
+        "steady-events": steady_events(results),
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
         "one-round": comparisons(results, one_round()),

@@ -1,5 +1,5 @@
-// The benchmark's client for a shared cluster: one paced writer of small records, its readers, and bulk producers on
-// another topic. It prints the lines of JSON that scripts/bench/clients.py reads.
+// The benchmark's client for a shared cluster: one paced writer of small records, its readers, and bulk or steady
+// producers on other topics. It prints the lines of JSON that scripts/bench/clients.py reads.
 package main
 
 import (
@@ -45,6 +45,7 @@ type run struct {
 	stored, ready, heard atomic.Int64
 	lock                 sync.Mutex
 	deliveries           []time.Duration
+	samples              []byte
 }
 
 func emit(line map[string]any) { _ = json.NewEncoder(os.Stdout).Encode(line) }
@@ -124,6 +125,9 @@ func (r *run) write(writer *kgo.Client, seconds float64, stamped bool) (latencie
 		}
 		must(writer.ProduceSync(r.ctx, record).First())
 		latencies = append(latencies, time.Since(sent))
+		if stamped {
+			r.samples = fmt.Appendf(r.samples, "%.3f %.3f\n", float64(sent.UnixMilli())/1000, 1000*time.Since(sent).Seconds())
+		}
 		time.Sleep(time.Duration(float64(time.Second) / *rate) - time.Since(sent))
 	}
 	time.Sleep(time.Until(end))
@@ -158,8 +162,13 @@ func main() {
 	must(admin.CreateTopic(ctx, int32(*partitions), -1, nil, r.topic))
 	must(admin.CreateTopic(ctx, 6, -1, nil, r.topic+".bulk"))
 	var clients sync.WaitGroup
+	r.fill()
+	topics := append(r.startSteady(admin, &clients), r.topic, r.topic+".bulk")
 	r.start(writer, &clients)
 	r.write(writer, *warmup, false)
+	if *deleteMB > 0 {
+		must(admin.DeleteTopic(ctx, r.topic+".bulk"))
+	}
 
 	emit(map[string]any{"mark": "begin"})
 	began, before := time.Now(), r.stored.Load()
@@ -169,7 +178,10 @@ func main() {
 	until("every delivery", func() bool { return r.heard.Load() == *readers*int64(len(writes)) })
 	stop()
 	clients.Wait()
-	must(admin.DeleteTopics(context.Background(), r.topic, r.topic+".bulk"))
+	must(admin.DeleteTopics(context.Background(), topics...))
+	if *samples != "" {
+		must(0, os.WriteFile(*samples, r.samples, 0o644))
+	}
 
 	metrics := map[string]float64{"mb_per_s": bytes / 1e6 / seconds, "msgs_per_s": float64(len(writes)) / seconds}
 	if *producers > 0 {
@@ -179,6 +191,8 @@ func main() {
 		if slices.Sort(times); len(times) > 0 {
 			metrics[name+"_p50_ms"] = 1000 * times[len(times)/2].Seconds()
 			metrics[name+"_p99_ms"] = 1000 * times[len(times)*99/100].Seconds()
+			metrics[name+"_p999_ms"] = 1000 * times[len(times)*999/1000].Seconds()
+			metrics[name+"_max_ms"] = 1000 * times[len(times)-1].Seconds()
 		}
 	}
 	emit(map[string]any{"metrics": metrics, "problems": []string{}})
