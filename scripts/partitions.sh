@@ -14,8 +14,8 @@ set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 export KATOMIC_PROFILE=release
 
-# Twice the memory that one node needs. Segment files may take an eighth of the limit on open files, whatever there is.
-memory_limit_mib=400 files_limit=$(($(ulimit -Hn) / 8 + 976))
+# Twice the memory that one node needs. Segment files may take a quarter of the limit on open files, whatever there is.
+memory_limit_mib=400 files_limit=$(($(ulimit -Hn) / 4 + 976))
 # Twice the slowest of ten in scripts/failover.sh, whose nodes have one partition: how many there are must not matter.
 leader_lost_limit_s=5
 

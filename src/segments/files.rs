@@ -26,6 +26,8 @@ use crate::disk::{BLOCK_BYTES, Disk, File};
 use crate::os::Instant;
 use crate::types::TopicPartition;
 
+/// The most file ranges that are being sent, however large the cache is.
+const RANGES_MAX: usize = 1_024;
 /// The dirty files that are written back together to make room.
 const WRITTEN_BACK_TOGETHER: usize = 32;
 /// The bytes of a segment after which their write-back starts. A checkpoint finds less than this in each file.
@@ -65,16 +67,16 @@ pub(super) struct Files {
 
 impl Files {
     /// Creates a cache of at most `open_max` files below `dir`. Evicted files stay open while they are in use, and up
-    /// to `open_max` more may be open for responses that are being sent.
+    /// to as many more may be open for responses that are being sent.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, open_max: usize) -> Self {
         let linked = Linked::new(disk.clone(), &dir);
         Self { disk, dir, open_max: open_max.max(8), open: Mutex::default(), ranges: Arc::default(), linked }
     }
 
-    /// Returns a permit to send a file range to a client. A slow client can keep an evicted file open, so there are
-    /// only `open_max` permits. If this returns None, the caller must read the range into memory.
+    /// Returns a permit to send a file range to a client. A slow client can keep an evicted file open, so permits
+    /// are limited. If this returns None, the caller must read the range into memory.
     pub(super) fn range_permit(&self) -> Option<Arc<()>> {
-        (Arc::strong_count(&self.ranges) <= self.open_max).then(|| self.ranges.clone())
+        (Arc::strong_count(&self.ranges) <= self.open_max.min(RANGES_MAX)).then(|| self.ranges.clone())
     }
 
     pub(super) fn disk(&self) -> &Arc<dyn Disk> {
@@ -204,8 +206,10 @@ impl Files {
         } else {
             file.write_all_at(slices, position)?;
         }
-        if let (Kind::Log, Some((from, len))) = (kind, whole_blocks(position, end)) {
-            file.begin_write_back(from, len);
+        // Partitions that grow at the same rate must not all reach the end of a block together.
+        let shift = u64::from(of.id.partition.unsigned_abs()) * BLOCK_BYTES % WRITE_BACK_BYTES;
+        if let (Kind::Log, Some((from, len))) = (kind, whole_blocks(position + shift, end + shift)) {
+            file.begin_write_back(from.saturating_sub(shift), len.min(from + len - shift));
         }
         Ok(())
     }

@@ -15,17 +15,18 @@ use crate::segments::Segments;
 /// A container's limit can change while it runs.
 const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Lowers the connection and segment limits to fit the limit on open files. Clients get half, and cached segments and
-/// segments that are still being read an eighth each. The rest is for the log, peers and short-lived files.
+/// Lowers the connection and segment limits to fit the limit on open files. Clients get half. Cached segments get a
+/// quarter, or an eighth of a low limit. The rest is for segments that are being sent, the log and the other ports.
 pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    let share = if limit >= 8_192 { limit / 4 } else { limit / 8 };
     let (connections, segments) = (&mut settings.max_connections, &mut settings.segment_open_files_max);
     if *segments == OPEN_SEGMENT_FILES_DEFAULT {
         // The default asks for as many as there are. The segment writer warns if they are too few.
-        *segments = (*segments).min(limit / 8);
+        *segments = (*segments).min(share);
     }
-    if *connections > limit / 2 || *segments > limit / 8 {
-        (*connections, *segments) = ((*connections).min(limit / 2), (*segments).min(limit / 8));
+    if *connections > limit / 2 || *segments > share {
+        (*connections, *segments) = ((*connections).min(limit / 2), (*segments).min(share));
         tracing::warn!(
             limit,
             connections,

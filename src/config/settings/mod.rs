@@ -88,8 +88,8 @@ pub struct Settings {
     pub segment_write_once: bool,
     /// `katomic.segment.unwritten.bytes.max`: bytes not yet written to segments above which new writes wait.
     pub segment_unwritten_bytes_max: i64,
-    /// `katomic.segment.open.files.max`: limit on open segment files. It is lowered to an eighth of `ulimit -n`. The
-    /// process may use slightly more than twice as many file descriptors.
+    /// `katomic.segment.open.files.max`: limit on open segment files. It is lowered to a quarter of `ulimit -n`, or
+    /// to an eighth if that limit is below 8192.
     pub segment_open_files_max: i64,
     /// `katomic.disk.free.bytes.min`: free disk space below which a node refuses writes; at least 64 MiB. Reads
     /// continue, and writes resume once there is space.

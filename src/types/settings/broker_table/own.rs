@@ -174,7 +174,7 @@ pub(super) const OWN: &[Setting] = &[
         Long,
         Some("32768"),
         Any,
-        "Limit on open segment files. It is lowered to an eighth of ulimit -n.",
+        "Limit on open segment files. It is lowered to fit ulimit -n.",
     ),
     setting(
         "katomic.segment.tail.bytes",
