@@ -15,7 +15,7 @@ impl Stage {
     }
 
     /// Begins a transaction with one record.
-    fn begin(&mut self, conn: ConnId, id: &str, pair: Pair, sequence: i32, tv2: bool) -> BatchNumber {
+    fn send_one(&mut self, conn: ConnId, id: &str, pair: Pair, sequence: i32, tv2: bool) -> BatchNumber {
         if !tv2 {
             self.must(conn, add(id, pair, &[self.at(0)]));
         }
@@ -39,7 +39,7 @@ fn a_retry_is_stored_once_while_finished_producers_fill_the_budget() {
     let mut stage = Stage::evicting();
     let (old, at) = (stage.open(0), stage.at(0));
     let (finished, live) = (stage.init(old, "finished", None), stage.idempotent(old));
-    let first = stage.begin(old, "finished", finished, 0, false);
+    let first = stage.send_one(old, "finished", finished, 0, false);
     stage.end(old, "finished", finished, true, false);
     stage.world.run_ms(KEPT_MS - 1_000);
     let (request, second) = stage.plain(live, at, (0, 1));
@@ -57,13 +57,13 @@ fn a_producer_whose_sequences_were_evicted_repeats_its_last_commit_and_goes_on()
         let mut stage = Stage::evicting();
         let old = stage.open(0);
         let pair = stage.init(old, "idle", None);
-        let first = stage.begin(old, "idle", pair, 0, tv2);
+        let first = stage.send_one(old, "idle", pair, 0, tv2);
         let next = stage.end(old, "idle", pair, true, tv2);
         stage.world.run_ms(KEPT_MS + 1_000);
         let new = stage.fail_over();
         assert!(!stage.has_sequences(pair));
         assert_eq!(stage.end(new, "idle", pair, true, tv2), next);
-        let second = stage.begin(new, "idle", next, i32::from(!tv2), tv2);
+        let second = stage.send_one(new, "idle", next, i32::from(!tv2), tv2);
         stage.end(new, "idle", next, true, tv2);
         assert_eq!(stage.log(stage.at(0)), [first, second]);
     }
@@ -74,9 +74,9 @@ fn a_pending_transaction_outlasts_the_eviction_of_newer_ids_and_a_leader_change(
     let mut stage = Stage::evicting();
     let old = stage.open(0);
     let pair = stage.init(old, "pending", None);
-    let first = stage.begin(old, "pending", pair, 0, false);
+    let first = stage.send_one(old, "pending", pair, 0, false);
     stage.end(old, "pending", pair, true, false);
-    let second = stage.begin(old, "pending", pair, 1, false);
+    let second = stage.send_one(old, "pending", pair, 1, false);
     let full = (0..100).find_map(|number| refused(stage.ask(old, init(&format!("id-{number}"), None))));
     assert_eq!(full, Some(Refusal::Overloaded));
     let new = stage.fail_over();
