@@ -27,6 +27,8 @@ const (
 	// The partitions that one request writes.
 	width       = 50
 	connections = 48
+	// No node's clock is further behind, and retention keeps such records.
+	recordAge = 6 * 24 * time.Hour
 )
 
 var (
@@ -47,7 +49,7 @@ type writer struct{ *kgo.Broker }
 
 // Returns a batch with one record for each key.
 func batch(producer int64, attributes int16, keys ...string) []byte {
-	now, count := time.Now().UnixMilli(), int32(len(keys))
+	now, count := time.Now().Add(-recordAge).UnixMilli(), int32(len(keys))
 	all := kmsg.RecordBatch{
 		Magic: 2, Attributes: attributes, ProducerID: producer,
 		FirstTimestamp: now, MaxTimestamp: now, NumRecords: count, LastOffsetDelta: count - 1,
