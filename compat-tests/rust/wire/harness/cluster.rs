@@ -122,7 +122,8 @@ impl Cluster {
         found("a leader serves", || self.leader())
     }
 
-    /// Who leads, in which term, and who is out of step, if all nodes that run say the same.
+    /// Who leads, in which term, and who is out of step, if all nodes that run say the same. A new leader needs a moment
+    /// to miss a killed node, and that must not count as a change.
     fn standing(&self) -> Option<(usize, Value, Value)> {
         let told = |node: &Machine| {
             let page = |path| json_page(&node.admin, path);
@@ -132,7 +133,9 @@ impl Cluster {
         let mut told: Vec<_> = self.nodes.iter().filter_map(told).collect();
         told.dedup();
         let (leader, term, down) = told.pop().filter(|_| told.is_empty())?;
-        Some((usize::try_from(leader.as_i64()?).ok()?, term, down))
+        let is_missed = |id: usize| down.as_array().is_some_and(|down| down.contains(&id.into()));
+        let is_settled = (1..=3).all(|id| self.node(id).is_started() || is_missed(id));
+        is_settled.then_some((usize::try_from(leader.as_i64()?).ok()?, term, down))
     }
 
     /// What `look` finds, which is told who leads. It looks again if another node was elected meanwhile: what it saw
