@@ -27,10 +27,16 @@ const PAUSES_FOR_READERS: usize = 20;
 /// The command of fcntl(2) that chooses the signal for a lease. The libc crate lacks it for glibc.
 const F_SETSIG: libc::c_int = 10;
 
-static WAITING: LazyLock<SyncSender<File>> = LazyLock::new(|| {
-    let (sender, files) = sync_channel(WAITING_MAX);
+/// Each removed file with its folder.
+static WAITING: LazyLock<SyncSender<(File, File)>> = LazyLock::new(|| {
+    let (sender, files) = sync_channel::<(File, File)>(WAITING_MAX);
     // Without the thread, every send fails and frees its file.
-    let shorten_all = move || files.iter().for_each(|file| drop(shorten(&file, FREE_BYTES_MIN)));
+    let shorten_all = move || {
+        for (file, folder) in files {
+            // Otherwise a power loss could bring the name back, with only a part of the file.
+            let _ = folder.sync_all().and_then(|()| shorten(&file, FREE_BYTES_MIN));
+        }
+    };
     let _ = std::thread::Builder::new().name("removal".to_owned()).spawn(shorten_all);
     sender
 });
@@ -46,7 +52,11 @@ pub(super) fn remove_file(path: &Path) -> io::Result<()> {
     let file = is_large.then(|| File::options().write(true).open(path).ok()).flatten();
     let file = file.filter(|file| is_on_known_file_system(file) && has_space(file, FREE_BYTES_MIN));
     fs::remove_file(path)?;
-    drop(file.map(|file| WAITING.try_send(file)));
+    if let Some(file) = file
+        && let Some(Ok(folder)) = path.parent().map(File::open)
+    {
+        drop(WAITING.try_send((file, folder)));
+    }
     Ok(())
 }
 
