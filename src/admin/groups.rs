@@ -136,7 +136,7 @@ pub async fn retention(State(state): State<AdminState>, query: Result<Query<Grou
 }
 
 fn scan_windows(rooms: &Modules, only: &Only) -> Reply {
-    let machine = rooms.log.read(Clone::clone);
+    let machine = rooms.log.state();
     let mut rows = Rows::default();
     let Some(now_ms) = rooms.log.windows(&machine, only, |found| rows.push(Row::of(&found))) else {
         return not_leader(rooms.log.status().leader);

@@ -83,7 +83,7 @@ pub(super) fn routes() -> Router<AdminState> {
 
 /// Returns the status of the link, if there is one.
 pub(super) fn status(log: &Log) -> Option<Value> {
-    let (machine, now_ms) = (log.read(Machine::clone), log.now().wall_ms);
+    let (machine, now_ms) = (log.state(), log.now().wall_ms);
     let (link, details) = (machine.link()?, &machine.moves.link);
     let groups = machine.stored_groups().filter(|name| link.scope.has_group(name)).count();
     let notes = [link.report.notes.clone(), details.review.notes()].concat();
@@ -146,7 +146,7 @@ async fn across_elections<F: Future<Output = Result<(), String>>>(
 ) -> Result<(), Failure> {
     let began = Instant::now();
     loop {
-        check(&log.read(Machine::clone)).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
+        check(&log.state()).map_err(|why| refused(StatusCode::CONFLICT, &why))?;
         let Err(why) = attempt().await else { return Ok(()) };
         if began.elapsed() >= RAISED_WITHIN {
             return Err(refused(StatusCode::SERVICE_UNAVAILABLE, &why));
@@ -207,7 +207,7 @@ async fn show(State(state): State<AdminState>) -> Reply {
 }
 
 async fn mirrors(State(state): State<AdminState>) -> Reply {
-    let machine = log(&state)?.read(Machine::clone);
+    let machine = log(&state)?.state();
     let link = machine.link().ok_or_else(missing)?;
     let mirrors = machine.topics().iter().filter(|topic| link.mirrors.contains_key(&topic.id)).map(|topic| {
         let end = |(partition, stored): (i32, &crate::state::partitions::Partition)| {

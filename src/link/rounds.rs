@@ -125,7 +125,7 @@ impl Rounds<'_> {
         let starts = self.ask_source(began, &mut findings).inspect_err(|it| findings.add_error(Some(it.clone()))).ok();
         let finished = self.await_cut(began + EVERY - POLL, &mut findings);
         findings.add_error(finished.err());
-        let (progress, machine) = (self.progress().0, self.session.api.log.read(Machine::clone));
+        let (progress, machine) = (self.progress().0, self.session.api.log.state());
         if let Some(survey) = &self.survey {
             let round = self.waiting.as_ref().or(self.ended.as_ref().map(|(round, _)| round));
             round.inspect(|round| findings.add_groups(&round.groups, survey, &machine));

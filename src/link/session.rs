@@ -60,7 +60,7 @@ impl Session {
 
     /// Returns a copy of the state and of its link. Both are cheap, and reading them does not block apply.
     pub fn read(&self) -> Result<(Machine, Link), String> {
-        let machine = self.api.log.read(Machine::clone);
+        let machine = self.api.log.state();
         let link = machine.link().filter(|link| link.id == self.link).ok_or("the link was deleted")?.clone();
         Ok((machine, link))
     }

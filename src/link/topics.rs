@@ -101,7 +101,7 @@ impl Topics {
                 break;
             }
         }
-        let machine = session.api.log.read(Machine::clone);
+        let machine = session.api.log.state();
         for name in usable.into_iter().filter(|name| !survey.stopped.contains_key(*name)) {
             let mirror = machine.topics().named(name).filter(|mirror| machine.is_mirror(mirror.id));
             let count = mirror.map_or(0, |mirror| mirror.partitions.len());

@@ -299,6 +299,11 @@ impl Log {
         self.node.peers.connections()
     }
 
+    /// Returns a [copy](Machine::without_keys) of the state. A long [`Log::read`] would hold all writes.
+    pub(crate) fn state(&self) -> Machine {
+        self.read(Machine::without_keys)
+    }
+
     /// Returns the leader's counters.
     pub fn leader_stats(&self) -> LeaderStats {
         self.node.sequencer.stats()
@@ -312,6 +317,11 @@ impl Log {
     /// Returns the counts of each group that the leader knows.
     pub fn group_counts(&self) -> Vec<GroupCounts> {
         self.node.sequencer.group_counts()
+    }
+
+    /// Returns the groups that the leader knows, ordered by id. Returns `None` unless this node leads.
+    pub(crate) fn list_groups(&self) -> Option<Vec<crate::leader::request::ListedGroup>> {
+        self.node.sequencer.list_groups()
     }
 
     /// Returns the cluster id as Kafka clients see it.

@@ -37,6 +37,6 @@ impl ByAge {
 }
 
 /// Returns the range of the keys after `cursor`, or of all keys.
-pub(super) fn after<K>(cursor: Option<K>) -> (Bound<K>, Bound<K>) {
+pub(crate) fn after<K>(cursor: Option<K>) -> (Bound<K>, Bound<K>) {
     (cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
 }

@@ -2,13 +2,13 @@
 //!
 //! The lists are only candidates: anything used at or after `idle_since_ms` is kept.
 
-use super::Machine;
 use super::command::{Expire, FeatureLevel};
 use super::groups::GroupChange;
 use super::transactions::TransactionalId;
+use super::{At, Machine};
 
 impl Machine {
-    pub(super) fn apply_expire(&mut self, expire: &Expire) {
+    pub(super) fn apply_expire(&mut self, at: At, expire: &Expire) {
         let since_ms = expire.idle_since_ms;
         for id in &expire.transactional_ids {
             // An open begin marker does not keep an id, because that of a crashed producer would then never expire.
@@ -31,6 +31,7 @@ impl Machine {
             }
         }
         self.group_offsets.apply_expire(&expire.offsets, since_ms, &self.topics);
+        self.expire_in_archive(at);
     }
 
     /// Returns whether a producer id may lose its sequences. A transactional producer must be able to go on without

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::At;
 use super::ages::after;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
-use super::ordered::ordered;
+use super::ordered::{ordered, packed};
 use super::topics::Topics;
 use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition};
 
@@ -34,10 +34,16 @@ pub struct CommittedOffset {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffsetsState {
     /// By partition.
+    #[serde(deserialize_with = "packed")]
     pub offsets: BTreeMap<TopicPartition, CommittedOffset>,
 }
 
 impl GroupOffsetsState {
+    /// Fills the nodes of the tree. Keys that are inserted in order leave each node half empty.
+    fn pack(&mut self) {
+        self.offsets = BTreeMap::from_iter(std::mem::take(&mut self.offsets));
+    }
+
     fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = TopicPartition> {
         let of = |partition| TopicPartition { topic, partition };
         self.offsets.range(of(i32::MIN)..=of(i32::MAX)).map(|(of, _)| *of)
@@ -128,22 +134,37 @@ impl GroupOffsetsTable {
         commit: &GroupOffsets,
         topics: &Topics,
     ) -> Vec<Result<(), Refusal>> {
+        let bytes_before = self.bytes;
         let mut write_one = |write: &OffsetWrite| {
             topics.partition(write.of).ok_or(Refusal::UnknownTopicOrPartition)?;
             self.put(at.now_ms, stamp, &commit.group, write);
             Ok(())
         };
-        commit.offsets.iter().map(&mut write_one).collect()
+        let results = commit.offsets.iter().map(&mut write_one).collect();
+        self.pack_if_grown(&commit.group, bytes_before);
+        results
+    }
+
+    /// Packs a group that has just grown by a quarter. The cost is thus in proportion to the commit.
+    fn pack_if_grown(&mut self, group: &str, bytes_before: usize) {
+        let added = self.bytes.saturating_sub(bytes_before) / OFFSET_BYTES;
+        if added > 0
+            && let Some(state) = self.groups.get_mut(group).filter(|state| 4 * added >= state.offsets.len())
+        {
+            Arc::make_mut(state).pack();
+        }
     }
 
     /// Commits a transaction's offsets, except those that a later commit has superseded.
     pub(super) fn apply_staged(&mut self, at: At, staged: &StagedOffsets) {
+        let bytes_before = self.bytes;
         for write in &staged.offsets {
             let overtaken = self.get(&staged.group, write.of).is_some_and(|found| found.index > staged.staged_at);
             if !overtaken {
                 self.put(at.now_ms, staged.staged_at, &staged.group, write);
             }
         }
+        self.pack_if_grown(&staged.group, bytes_before);
     }
 
     /// Applies DeleteGroups and OffsetDelete. A transaction that commits later still writes the offsets that it staged.

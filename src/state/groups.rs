@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::ages::after;
+use super::link::Scope;
 use super::ordered::ordered;
 use crate::types::TopicPartition;
 
@@ -180,6 +181,20 @@ pub(super) struct Vacancies {
     pub known_from_ms: Option<i64>,
     #[serde(deserialize_with = "ordered")]
     by_group: imbl::OrdMap<Arc<str>, i64>,
+    /// The last promoted links, oldest first. Their groups had their members at the source until then.
+    promotions: Vec<(i64, Arc<Scope>)>,
+}
+
+/// An earlier promotion counts for every group.
+const PROMOTIONS_MAX: usize = 16;
+
+impl Vacancies {
+    pub(super) fn note_promotion(&mut self, now_ms: i64, scope: Arc<Scope>) {
+        if self.promotions.len() == PROMOTIONS_MAX {
+            self.known_from_ms = self.known_from_ms.max(Some(self.promotions.remove(0).0));
+        }
+        self.promotions.push((now_ms, scope));
+    }
 }
 
 impl GroupsTable {
@@ -193,6 +208,10 @@ impl GroupsTable {
         self.groups.iter()
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
     /// Returns the ids that follow `cursor`.
     pub(crate) fn ids_after(&self, cursor: Option<Arc<str>>) -> impl Iterator<Item = &Arc<str>> {
         self.groups.range::<_, Arc<str>>(after(cursor)).map(|(id, _)| id)
@@ -204,6 +223,11 @@ impl GroupsTable {
             true => Some(now_ms),
             false => self.vacancies.by_group.get(group).copied().max(self.vacancies.known_from_ms),
         }
+    }
+
+    /// Returns whether a link has brought a group here at or after that time.
+    pub(crate) fn was_promoted_since(&self, group: &str, since_ms: i64) -> bool {
+        self.vacancies.promotions.iter().any(|(at_ms, scope)| *at_ms >= since_ms && scope.has_group(group))
     }
 
     /// Notes the time of a change that has left a group empty.

@@ -180,7 +180,7 @@ impl Machine {
                 self.apply_delete_topics(ids, effects)
             }
             Command::AlterConfigs(changes) => done(self.apply_alter_configs(changes, effects)),
-            Command::Expire(expire) => done(self.apply_expire(expire)),
+            Command::Expire(expire) => done(self.apply_expire(at, expire)),
             Command::TrimPartitions(trims) => self.apply_trim(trims, effects),
             Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
             Command::DeleteOffsets(gone) => {
@@ -243,6 +243,12 @@ impl Machine {
             }
         }
         self.applied = Some((index, term));
+    }
+
+    /// Returns a copy for a reader that should hold no lock, in constant time. It lacks the keys of deduplicated
+    /// topics: while a full clone exists, apply must copy a partition's whole index to add one key.
+    pub(crate) fn without_keys(&self) -> Self {
+        Self { dedupe: self.dedupe.counts(), ..self.clone() }
     }
 
     /// Returns the index and term of the last entry applied.

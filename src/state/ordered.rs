@@ -1,5 +1,6 @@
 //! Decodes the ordered maps of a snapshot.
 
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
@@ -33,4 +34,17 @@ where
     }
 
     from.deserialize_map(Entries(PhantomData))
+}
+
+/// Deserializes a B-tree with full nodes. The tree's own deserializer would leave each node half empty.
+///
+/// # Errors
+/// If the bytes are not such a map.
+pub(super) fn packed<'de, D, K, V>(from: D) -> Result<BTreeMap<K, V>, D::Error>
+where
+    D: Deserializer<'de>,
+    K: Deserialize<'de> + Ord,
+    V: Deserialize<'de>,
+{
+    BTreeMap::deserialize(from).map(BTreeMap::from_iter)
 }

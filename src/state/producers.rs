@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ages::{Age, ByAge};
 use super::command::Gap;
-use super::ordered::ordered;
+use super::ordered::{ordered, packed};
 use super::topics::Topics;
 use crate::types::record_batch::sequence_plus;
 use crate::types::{Offset, ProducerIdAndEpoch, RecordBatch, Refusal, TopicPartition};
@@ -211,6 +211,7 @@ impl PartitionProducer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Producer {
     /// Per partition.
+    #[serde(deserialize_with = "packed")]
     pub partitions: BTreeMap<TopicPartition, PartitionProducer>,
     /// The epoch in which a transaction with unknown sequences was aborted, or whose sequences have expired.
     /// Partitions without state for that epoch accept any first sequence.

@@ -280,7 +280,8 @@ impl Topics {
     /// Derives all settings again: when the defaults change, and so that replicas agree whichever build wrote their
     /// checkpoint. Returns the topics whose settings changed.
     pub(super) fn read_settings_again(&mut self, defaults: &TopicDefaults) -> Vec<TopicId> {
-        let differs = |topic: &Topic| settings_of(&topic.configs, defaults) != topic.settings;
+        let differs =
+            |it: &Topic| it.settings.defaults != *defaults || settings_of(&it.configs, defaults) != it.settings;
         let changed: Vec<TopicId> = self.by_id.iter().filter(|(_, topic)| differs(topic)).map(|(id, _)| *id).collect();
         for id in &changed {
             self.edit(*id, |topic| topic.settings = settings_of(&topic.configs, defaults));

@@ -110,7 +110,7 @@ fn render_all(state: &AdminState) -> String {
         let peers = rooms.log.peer_connections() as f64;
         metrics::gauge!("redpanda_rpc_active_connections", "redpanda_server" => "internal").set(peers);
         // One copy of the state for all families. Cloning is O(1), and reading the copy does not block apply.
-        let machine = rooms.log.read(Clone::clone);
+        let machine = rooms.log.state();
         let status = rooms.log.status();
         pages.push((state.topics_page)(&machine));
         cluster::record(&machine, &status);

@@ -27,7 +27,7 @@ use crate::types::trees::CollectTree;
 pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>) -> Result<Reply, Reply> {
     let Query(Named { name, skip }) = params(query)?;
     let read = read_blocking(state, move |modules| {
-        let machine = modules.log.read(Clone::clone);
+        let machine = modules.log.state();
         let Some(id) = find(&machine, &name) else {
             return refused(StatusCode::NOT_FOUND, "there is no group of this name");
         };

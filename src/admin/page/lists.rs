@@ -68,7 +68,7 @@ pub(super) async fn lists(state: AdminState, selection: Selection) -> Reply {
     let Some(modules) = state.rooms.get() else { return starting() };
     let transactions = transactions(modules, &selection).await;
     read_blocking(state, move |modules| {
-        let machine = modules.log.read(Clone::clone);
+        let machine = modules.log.state();
         let topics = topics(&machine, &bytes_by_topic(&modules.reader), &selection);
         let sharing = |id: &str| share_group::member_count(&modules.log, &machine, id);
         let groups = groups(&machine, member_counts(&modules.log, &machine).as_ref(), sharing, &selection);

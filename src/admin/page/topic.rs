@@ -27,7 +27,7 @@ pub(super) async fn topic(State(state): State<AdminState>, query: Params<Named>)
 }
 
 fn describe(modules: &Modules, Named { name, skip }: &Named) -> Reply {
-    let machine = modules.log.read(Clone::clone);
+    let machine = modules.log.state();
     let Some(topic) = machine.topics().named(name) else {
         return refused(StatusCode::NOT_FOUND, "there is no topic of this name");
     };

@@ -29,7 +29,7 @@ const UNKNOWN_BYTES: i64 = -1;
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeLogDirsRequest = call.decode("DescribeLogDirs")?;
     let segments = call.api.reader.segments();
-    let machine = call.api.log.read(Machine::cut);
+    let machine = call.api.log.state();
     let topics = if_many(machine.topics().partition_count(), || topics(&request, &machine, &segments.sizes()));
     let mut result = DescribeLogDirsResult::default()
         .with_log_dir(StrBytes::from_string(segments.dir().display().to_string()))

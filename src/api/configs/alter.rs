@@ -147,8 +147,7 @@ fn alter(
     }
     let of_node = call.api.settings.running.read().clone();
     let members = call.api.cluster.status().members.len();
-    let Plan { mut results, changes, of_groups, .. } =
-        call.api.log.read(|machine| plan(requested, api, machine, &of_node, members));
+    let Plan { mut results, changes, of_groups, .. } = plan(requested, api, &call.api.log.state(), &of_node, members);
     if validate_only || changes.is_empty() && of_groups.is_empty() {
         return Reply::Now(respond(results));
     }

@@ -42,7 +42,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&answered(request.topics.into_iter().map(not_here).collect()), version));
     }
     let members: Vec<u64> = call.api.cluster.status().members.iter().map(|member| member.node_id).collect();
-    let plan = call.api.log.read(|machine| plan(&request, machine, &members, call.api));
+    let plan = plan(&request, &call.api.log.state(), &members, call.api);
     let more: Vec<NewPartitions> = plan.iter().filter_map(|(_, planned)| planned.as_ref().ok().copied()).collect();
     if request.validate_only || more.is_empty() {
         return Ok(Reply::now(&answered(plan), version));

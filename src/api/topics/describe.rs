@@ -38,7 +38,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: DescribeTopicPartitionsRequest = call.decode("DescribeTopicPartitions")?;
     let status = call.api.cluster.status();
     let view = call.api.cluster.view_of(&status);
-    let response = call.api.log.read(|machine| page(&request, machine, &view, &status));
+    let response = page(&request, &call.api.log.state(), &view, &status);
     Ok(Reply::now(&response, call.version))
 }
 

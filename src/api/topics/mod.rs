@@ -64,10 +64,9 @@ pub fn create(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let members: Vec<u64> = call.api.cluster.status().members.iter().map(|member| member.node_id).collect();
     let mut folders = call.api.folders.for_request();
-    let (plan, configs) = call.api.log.read(|machine| {
-        let plan = plan(&request, machine, &call.api.settings, &members, &mut folders);
-        (plan, machine.configs().clone())
-    });
+    let machine = call.api.log.state();
+    let plan = plan(&request, &machine, &call.api.settings, &members, &mut folders);
+    let configs = machine.configs().clone();
     let new: Vec<NewTopic> = plan.iter().filter_map(|(_, planned)| planned.as_ref().ok().cloned()).collect();
     let settings = Arc::clone(&call.api.settings);
     let answer = move |plan: Plan| {

@@ -63,7 +63,7 @@ pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     let status = call.api.cluster.status();
     let voters: Vec<u64> = status.ranked_voters(status.leader).iter().map(|member| member.node_id).collect();
-    let (response, changes) = call.api.log.read(|machine| plan(request, machine, &voters));
+    let (response, changes) = plan(request, &call.api.log.state(), &voters);
     if changes.is_empty() {
         return Ok(Reply::now(&response, version));
     }

@@ -159,7 +159,7 @@ impl Store {
         records: &[Record],
         deadline: Instant,
     ) -> Result<Appended, Error> {
-        check_writable(&api.log.read(Clone::clone))?;
+        check_writable(&api.log.state())?;
         if view.topic.is_none() {
             return create(session).await.map(|()| Appended::TopicCreated);
         } else if view.topic != topic_id(api) {

@@ -14,19 +14,41 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::consumer::ConsumerGroup;
-use super::consumer_protocol;
 use super::handler::GroupHandler;
 use super::view::{GroupView, MemberView};
+use super::{Groups, consumer_protocol};
 use crate::config::limits;
-use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response, Token};
+use crate::leader::{EventContext, GroupCounts};
 use crate::state::Machine;
+use crate::state::ages::after;
 use crate::state::command::{Command, DeletedOffsets};
 use crate::types::{Refusal, TopicPartition};
 
 /// State of a group that has offsets and nothing else.
 const EMPTY: &str = "Empty";
+
+/// How many groups one page of a listing has.
+const LISTED_PER_PAGE: usize = if cfg!(test) { 3 } else { 2_000 };
+
+impl Groups {
+    /// Returns the next page of groups of both protocols, ordered by id. It is empty after the last group.
+    pub(in crate::leader) fn page_after(&self, last: Option<Arc<str>>) -> Vec<(ListedGroup, GroupCounts)> {
+        let counted = |listed: ListedGroup, members, generation| {
+            let id = listed.id.clone();
+            (listed, GroupCounts { id, members, generation })
+        };
+        let classic = self.table.range::<Arc<str>, _>(after(last.clone())).map(|(_, group)| GroupView::new(group));
+        let classic = classic.map(|group| counted(listed(group), group.member_count(), group.generation()));
+        let consumers = self.consumers.range::<Arc<str>, _>(after(last));
+        let consumers = consumers.map(|(_, it)| counted(listed_consumers(it), it.members.len(), it.assignment_epoch));
+        let mut page: Vec<_> = classic.take(LISTED_PER_PAGE).chain(consumers.take(LISTED_PER_PAGE)).collect();
+        page.sort_by(|one, other| one.0.id.cmp(&other.0.id));
+        page.truncate(LISTED_PER_PAGE);
+        page
+    }
+}
 
 impl GroupHandler<'_> {
     /// Routes a group administration request.

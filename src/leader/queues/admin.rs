@@ -13,7 +13,7 @@ use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicPartition};
 
 impl Queues {
-    pub(in crate::leader) fn list(&self, machine: &Machine) -> Vec<ListedGroup> {
+    pub(crate) fn list(&self, machine: &Machine) -> Vec<ListedGroup> {
         let protocol_type: Arc<str> = SHARE.into();
         let listed = |id: &Arc<str>| ListedGroup {
             id: id.clone(),

@@ -1,7 +1,11 @@
 //! Tests the budgets and the expiry of the state that clients leave behind.
 
 use super::player::Player;
+use crate::leader::request::{Caller, Request};
 use crate::state::Machine;
+use crate::state::command::link::{LinkAction, LinkChange, Patterns};
+use crate::state::command::{GroupOffsets, NewTopic, OffsetWrite};
+use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 1_440 * MINUTE;
@@ -25,6 +29,14 @@ impl Player {
         let told =
             self.run(&format!("init t{number}; add {id} {parts}; produce {id} {batches} v=3; end {id} commit v=3"));
         assert!(told.contains("ended"), "{told}");
+    }
+
+    fn change_link(&mut self, change: LinkChange) {
+        let (_, actions) = self.submit(&Caller::this_node(), Request::Link(change));
+        self.keep(&actions);
+        while let Some(actions) = self.apply_next() {
+            self.keep(&actions);
+        }
     }
 
     fn offset_count(&self) -> usize {
@@ -139,4 +151,54 @@ fn a_running_producer_does_not_collect_the_sequences_of_deleted_topics() {
     (0..50).for_each(|_| drop(player.run(&format!("topic c 10; produce - 0/0 {}; delete c", all("c", ":0+1")))));
     assert!(player.machine.producers().get(0).unwrap().partitions.len() <= 16);
     assert_eq!(player.run("produce - 0/0 a-0:0+1; log a-0").lines().count(), 1);
+}
+
+#[test]
+fn copied_offsets_stay_for_a_week_after_the_promotion_and_other_groups_expire_on_time() {
+    for level in [3, 4] {
+        let (mut player, of) = (at_level(level), TopicPartition { topic: TopicId([9; 16]), partition: 0 });
+        player.run("commit own a-0=1");
+        let patterns = Patterns { topics: "in".into(), groups: "g".into(), has_schemas: false };
+        player.change_link(LinkChange::Create(patterns));
+        let link = player.machine.link().unwrap().id;
+        let mirrors = vec![(NewTopic { id: of.topic, name: "in".into(), partitions: 1, configs: Vec::new() }, None)];
+        player.change_link(LinkChange::Of(link, LinkAction::Topics { source_id: "s".into(), mirrors }));
+        let offsets = vec![OffsetWrite { of, offset: Offset(0), leader_epoch: -1, metadata: String::new() }];
+        let copied = vec![GroupOffsets { group: "g".into(), offsets }];
+        player.change_link(LinkChange::Of(link, LinkAction::Offsets(LogIndex(1), copied)));
+        player.age(6 * DAY);
+        player.change_link(LinkChange::Of(link, LinkAction::Promote { force: true }));
+        player.change_link(LinkChange::Of(link, LinkAction::Delete { with_topics: false }));
+        player.age(7 * DAY - MINUTE);
+        assert!(player.machine.group_offsets().iter().map(|(group, _)| group).eq(["g"]), "level {level}");
+        player.age(2 * MINUTE);
+        assert_eq!(player.offset_count(), 0, "level {level}");
+    }
+}
+
+#[test]
+fn the_pages_of_a_listing_have_each_group_of_either_protocol_once() {
+    let mut player = at_level(4);
+    for (number, is_classic) in [true, true, true, true, false, true, false, false, false, false].iter().enumerate() {
+        player.run(&if *is_classic { format!("join g{number} - id=m") } else { format!("beat g{number} 0 m reads=a") });
+    }
+    let mut ids = Vec::new();
+    for length in [3, 3, 3, 1, 0] {
+        let (_, page) = player.leader.groups_after(ids.last().cloned()).unwrap();
+        assert_eq!(page.len(), length);
+        ids.extend(page.into_iter().map(|(group, _)| group.id));
+    }
+    assert_eq!(ids.concat(), "g0g1g2g3g4g5g6g7g8g9");
+}
+
+#[test]
+fn a_discarded_eviction_is_not_counted() {
+    let mut player = at_level(4);
+    player.run("cluster katomic.txn.ids.max=20");
+    (0..20).for_each(|number| drop(player.run(&format!("init t{number}"))));
+    player.play(&format!("at +{}", DAY + MINUTE));
+    assert!(player.discard_next().is_some());
+    player.age(MINUTE);
+    let (_, pressure) = player.leader.budgets(&player.machine);
+    assert_eq!((pressure.evicted_transactional_ids, player.machine.transactions().len()), (2, 18));
 }

@@ -50,7 +50,7 @@ pub(super) fn bound(Review { equal, not_compared, stays_behind, users_without_pa
 
 /// Reviews the source, whose settings `survey` has just read. Also returns whether all requests have succeeded.
 pub(super) fn run(session: &Session, source: &mut Source, survey: &Survey, linked: Option<&Groups>) -> (Review, bool) {
-    let (machine, mut review) = (session.api.log.read(Machine::clone), Review::default());
+    let (machine, mut review) = (session.api.log.state(), Review::default());
     let results = [
         ("groups", add_readers(&machine, source, survey, linked, &mut review)),
         ("transactions", transactions::add(&machine, source, &survey.layout, &mut review)),

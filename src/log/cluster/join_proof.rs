@@ -75,7 +75,7 @@ impl Membership {
         // The users are current once the leader's term has started.
         self.level_of_started_term().await.map_err(|error| error.to_string())?;
         let local = self.peers.cross_check().passed().await.ok_or("the leader is starting")?;
-        let machine = Machine::clone(&local.replica.read());
+        let machine = Machine::without_keys(&local.replica.read());
         if !machine.security().has_had_users {
             return Err("it has no user yet".to_owned());
         }

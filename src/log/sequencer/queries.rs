@@ -4,7 +4,7 @@ use super::Sequencer;
 use super::in_flight::WriteLatency;
 use crate::leader::cleanup::expiry::budgets::{Pressure, Usage};
 use crate::leader::queues::Queues;
-use crate::leader::request::{Client, MemberRef};
+use crate::leader::request::{Client, ListedGroup, MemberRef};
 use crate::leader::{GroupCounts, LeaderStats, LoggedReason, OutboxStats, RetentionLimits};
 use crate::state::Machine;
 
@@ -59,6 +59,31 @@ impl Sequencer {
 
     /// Returns the counts of each group that the leader knows.
     pub fn group_counts(&self) -> Vec<GroupCounts> {
-        self.state.lock().leader.group_counts().collect()
+        self.groups().into_iter().flatten().map(|(_, counts)| counts).collect()
+    }
+
+    /// Returns the groups of all kinds, ordered by id. Returns `None` if a term ended meanwhile.
+    pub(in crate::log) fn list_groups(&self) -> Option<Vec<ListedGroup>> {
+        let mut groups = self.read_queues(Queues::list);
+        groups.extend(self.groups()?.into_iter().map(|(listed, _)| listed));
+        groups.sort_by(|one, other| one.id.cmp(&other.id));
+        Some(groups)
+    }
+
+    /// Reads the groups of one term page by page, and lets requests pass in between.
+    fn groups(&self) -> Option<Vec<(ListedGroup, GroupCounts)>> {
+        let (mut groups, mut first_term) = (Vec::<(ListedGroup, GroupCounts)>::new(), None);
+        loop {
+            let state = self.state.lock();
+            let (term, page) = state.leader.groups_after(groups.last().map(|(last, _)| last.id.clone()))?;
+            parking_lot::MutexGuard::unlock_fair(state);
+            if *first_term.get_or_insert(term) != term {
+                return None;
+            }
+            if page.is_empty() {
+                return Some(groups);
+            }
+            groups.extend(page);
+        }
     }
 }

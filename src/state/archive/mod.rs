@@ -5,6 +5,7 @@
 //! cluster believes. A bundle whose rows are all gone is *retired*, and stays listed until it is deleted.
 
 mod change;
+mod obsolete;
 #[cfg(test)]
 mod tests;
 mod tiered;
@@ -57,6 +58,9 @@ pub struct Archive {
     backup: Option<BackupProgress>,
     #[serde(skip)]
     pub(super) extension: Extension,
+    /// State format 14 stores them.
+    #[serde(skip)]
+    pub(super) obsolete: obsolete::ObsoleteRows,
 }
 
 /// What state format 9 adds. It stays empty below feature level 2.
@@ -134,7 +138,7 @@ impl Archive {
         topics
             .into_iter()
             .flat_map(|topic| self.rows_of(topic))
-            .filter(|row| bundles.contains(&self.rows[row]))
+            .filter(|row| bundles.contains(&self.rows[row]) && !self.obsolete.contains(*row))
             .collect()
     }
 
@@ -280,6 +284,7 @@ impl Machine {
 
     fn apply_restored(&mut self, at: At, base: LogIndex, topics: &[TopicId], effects: &mut Effects) {
         let archive = Arc::make_mut(&mut self.archive);
+        archive.remove_obsolete_rows(at, usize::MAX);
         let kept: std::collections::BTreeMap<_, _> = archive.kept_by_restore(base, topics).into_iter().collect_tree();
         let others: Vec<_> =
             archive.rows.iter().filter(|(_, id)| !kept.contains_key(id)).map(|(key, _)| *key).collect();
@@ -292,33 +297,5 @@ impl Machine {
         (archive.tenures, archive.backup) = (OrdMap::new(), None);
         self.configs.broker.insert(RETENTION_PAUSED.to_owned(), true.to_string());
         self.forget_old_clients(at, effects);
-    }
-
-    /// Follows an entry's trims, deletions and changes of settings.
-    pub(super) fn follow_in_archive(&mut self, at: At, effects: &mut Effects) {
-        for (of, start) in &effects.trimmed {
-            let rows = self.archive.rows.range((*of, Offset(0))..=(*of, *start));
-            let rows: Vec<_> = rows.map(|(key, _)| *key).collect();
-            let archive = Arc::make_mut(&mut self.archive);
-            archive.remove_rows(at, &rows);
-            if archive.tiered_offset(*of) <= *start {
-                archive.extension.tiered_offsets.remove(of);
-            }
-        }
-        for topic in &effects.deleted {
-            let archive = Arc::make_mut(&mut self.archive);
-            let rows: Vec<_> = archive.rows_of(*topic).collect();
-            archive.remove_rows(at, &rows);
-            archive.tiered_topics.remove(topic);
-            for (of, _) in &rows {
-                archive.extension.tiered_offsets.remove(of);
-            }
-        }
-        for topic in effects.reconfigured.clone() {
-            if self.topics.get(topic).is_some_and(|found| !self.archive.accepts(found)) {
-                let rows: Vec<_> = self.archive.rows_of(topic).collect();
-                Arc::make_mut(&mut self.archive).unarchive(at, &rows, effects);
-            }
-        }
     }
 }

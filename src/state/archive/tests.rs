@@ -128,3 +128,28 @@ fn a_restore_keeps_only_the_copied_bundles_and_pauses_retention() {
     assert_eq!((archive.bundles().count(), archive.tenure(), archive.was_tiered(TOPIC)), (1, None, true));
     assert!(machine.configs().is_retention_paused());
 }
+
+#[test]
+fn a_large_deletion_removes_its_rows_in_steps_from_feature_level_4_on() {
+    let trim = Command::TrimPartitions(vec![Trim { of: PARTITION, to: Offset(40) }]);
+    let delete = Command::DeleteTopics(vec![TOPIC]);
+    for (level, commands, rows) in [
+        (FeatureLevel::MOVES, vec![delete.clone()], [0, 0, 0, 0]),
+        (FeatureLevel::AGEING, vec![delete.clone()], [34, 18, 2, 0]),
+        (FeatureLevel::AGEING, vec![trim.clone()], [34, 18, 10, 10]),
+        (FeatureLevel::AGEING, vec![trim, delete], [18, 2, 0, 0]),
+    ] {
+        let mut machine = machine();
+        let tenure = machine.archive.tenure().unwrap();
+        apply(&mut machine, Command::RaiseFeatureLevel(level));
+        apply(&mut machine, archived(tenure, 0, &(0..50).map(|base| (base, base + 1)).collect::<Vec<_>>()));
+        commands.into_iter().for_each(|command| drop(apply(&mut machine, command)));
+        let needed = machine.archive.rows_in(&[BundleId { tenure, number: 0 }].into());
+        assert_eq!(needed.len(), rows[3], "an audit must not miss a deleted segment");
+        for left in rows {
+            assert_eq!((machine.archive.rows(), machine.archive.has_obsolete_rows()), (left, left > rows[3]));
+            assert_eq!(retired(&machine).len(), usize::from(left == 0));
+            apply(&mut machine, Command::Expire(Default::default()));
+        }
+    }
+}

@@ -33,7 +33,9 @@ impl Machine {
         let archive = Arc::make_mut(&mut self.archive);
         for (of, offset) in offsets {
             let is_tiered = self.topics.get(of.topic).is_some_and(|topic| topic.tiering().evicts());
-            let is_archived = archive.was_tiered(of.topic) && archive.rows.contains_key(&(*of, *offset));
+            let is_archived = archive.was_tiered(of.topic)
+                && archive.rows.contains_key(&(*of, *offset))
+                && !archive.obsolete.contains((*of, *offset));
             if is_tiered && is_archived && archive.tiered_offset(*of) < *offset {
                 archive.extension.tiered_offsets.insert(*of, *offset);
             }

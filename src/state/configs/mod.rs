@@ -105,6 +105,7 @@ impl Machine {
     /// Applies setting changes, which the leader has validated. Skips topics that were deleted meanwhile.
     pub(super) fn apply_alter_configs(&mut self, changes: &[ConfigChange], effects: &mut Effects) {
         let (mut deduplicated, old_defaults) = (BTreeSet::new(), self.configs.topic_defaults());
+        let mut reconfigured = BTreeSet::new();
         for change in changes {
             match (&change.resource, &change.value) {
                 (ConfigResource::Broker, Some(value)) => {
@@ -118,7 +119,7 @@ impl Machine {
                     if changed && change.name == "katomic.dedupe.header" {
                         deduplicated.insert(*id);
                     }
-                    if changed && !effects.reconfigured.contains(id) {
+                    if changed && reconfigured.insert(*id) {
                         effects.reconfigured.push(*id);
                     }
                 }

@@ -80,6 +80,11 @@ impl Dedupe {
         Self { partitions, ..self.clone() }
     }
 
+    /// Returns a copy that has only the counts.
+    pub(super) fn counts(&self) -> Self {
+        Self { partitions: imbl::OrdMap::new(), ..self.clone() }
+    }
+
     /// Returns how many keys each partition may hold.
     fn share(&self) -> usize {
         (DEDUPE_KEYS_MAX / self.sharing.max(1)).clamp(1, DEDUPE_KEYS_PER_PARTITION_MAX)

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use super::{Link, LinkAction, LinkChange, Mirrored, Patterns, Phase, Report, SCHEMAS, Scope};
-use crate::state::command::{ConfigChange, ConfigResource, Effects, NewPartitions, NewTopic, Outcome, Trim};
+use crate::state::command::{
+    ConfigChange, ConfigResource, Effects, FeatureLevel, NewPartitions, NewTopic, Outcome, Trim,
+};
 use crate::state::{At, Machine};
 use crate::types::{LogIndex, TopicId, TopicPartition};
 
@@ -198,7 +200,10 @@ impl Machine {
             link.change(of, |mirrored| mirrored.promoted_end = self.topics.partition(of).map(|it| it.next_offset));
         }
         // The offsets' retention counts from now, because their groups could not commit before.
-        self.group_offsets.renew(at.now_ms, |group| link.scope.has_group(group));
+        match self.feature_level >= FeatureLevel::AGEING {
+            true => self.groups.vacancies.note_promotion(at.now_ms, link.scope.clone()),
+            false => self.group_offsets.renew(at.now_ms, |group| link.scope.has_group(group)),
+        }
     }
 
     /// Forgets deleted mirrors. The link copies such a topic again.

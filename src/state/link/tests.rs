@@ -137,7 +137,7 @@ fn a_promotion_needs_a_round_without_blockers_that_began_after_the_last_change()
 }
 
 #[test]
-fn a_promotion_renews_the_commit_times_and_frees_the_topics_and_groups() {
+fn a_promotion_restarts_the_offsets_retention_and_frees_the_topics_and_groups() {
     let mut machine = Machine::linked();
     let offsets = vec![OffsetWrite { of: TO, offset: Offset(0), leader_epoch: -1, metadata: String::new() }];
     let commits = ["g", "other"].map(|group| GroupOffsets { group: group.into(), offsets: offsets.clone() });
@@ -149,7 +149,11 @@ fn a_promotion_renews_the_commit_times_and_frees_the_topics_and_groups() {
     assert_eq!(machine.run(delete_records.clone()).1, Outcome::Trimmed(vec![Err(Refusal::PolicyViolation)]));
     machine.act(LinkAction::Promote { force: true }).unwrap();
     let promoted_ms = 1_000 * machine.applied().unwrap().0.0 as i64;
-    assert_eq!(machine.group_offsets().get("g", TO).unwrap().committed_ms, promoted_ms);
+    let asked = [("g", promoted_ms), ("g", promoted_ms + 1), ("other", promoted_ms)];
+    assert_eq!(
+        asked.map(|(group, since_ms)| machine.groups().was_promoted_since(group, since_ms)),
+        [true, false, false]
+    );
     assert_eq!(machine.run(delete_records).1, Outcome::Trimmed(vec![Ok(Offset(0))]));
     assert!(!machine.is_linked_group("g") && !machine.is_linked_topic("out"));
     assert!(machine.act(LinkAction::Delete { with_topics: true }).is_err());

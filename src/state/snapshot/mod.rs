@@ -130,6 +130,7 @@ impl Machine {
         match self.feature_level {
             _ if !self.share_groups.awaited().is_empty() => FORMAT_WITH_AWAITED,
             _ if self.groups.vacancies != Default::default() => FORMAT_WITH_AWAITED,
+            _ if self.archive.has_obsolete_rows() => FORMAT_WITH_AWAITED,
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
             _ if self.topics.public_ids != Default::default() => FORMAT_WITH_MOVES,
@@ -191,7 +192,7 @@ impl Machine {
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         if format >= FORMAT_WITH_AWAITED {
-            let parts = (self.share_groups.awaited(), &self.groups.vacancies);
+            let parts = (self.share_groups.awaited(), &self.groups.vacancies, &self.archive.obsolete);
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
@@ -324,7 +325,8 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     }
     let mut awaited = Vec::new();
     if format >= FORMAT_WITH_AWAITED {
-        ((awaited, machine.groups.vacancies), rest) = postcard::take_from_bytes(rest)?;
+        let archive = Arc::make_mut(&mut machine.archive);
+        ((awaited, machine.groups.vacancies, archive.obsolete), rest) = postcard::take_from_bytes(rest)?;
     }
     machine.share_groups.index(awaited);
     let (keys, records) = postcard::take_from_bytes(rest)?;

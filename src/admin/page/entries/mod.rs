@@ -117,7 +117,7 @@ pub(super) async fn entries(
 
 /// Returns the rows, and as `older` the value of `before` that continues them. It is null after the last.
 fn answer(modules: &Modules, params: EntriesParams, viewer: Option<&Viewer>) -> Result<Value, Reply> {
-    let machine = modules.log.read(Clone::clone);
+    let machine = modules.log.state();
     let named = viewer.map_or(Ok(None), |viewer| params.named(&machine, viewer))?;
     let (lists_purged, search) = (params.needs_ring(), params.q.unwrap_or_default());
     let wanted = named.unwrap_or(Wanted::Matching(&search));

@@ -1,6 +1,6 @@
 //! A group's lag over the last hour, its rates, its time to catch up, and the places of its next records.
 //!
-//! Each node samples its own replica, into memory. The wall clock only labels a response, so its jumps change no rate.
+//! Each node samples its own replica, into memory. Samples have the monotonic time, so clock jumps change no rate.
 
 mod reading;
 mod series;
@@ -69,8 +69,8 @@ pub(crate) async fn sample(state: AdminState, history: Arc<History>) {
         }
         let (log, history) = (modules.log.clone(), history.clone());
         let task = tokio::task::spawn_blocking(move || {
-            let machine = log.read(Clone::clone);
-            history.add(history.now_ms(), &machine);
+            let machine = log.state();
+            history.add(history.now_ms(), log.now().wall_ms, &machine);
         });
         // An error means that the node is stopping.
         drop(task.await);
@@ -90,7 +90,7 @@ pub(crate) async fn lag(
 ) -> Result<Reply, Reply> {
     let Query(LagParams { name }) = params(query)?;
     let read = read_blocking(state, move |modules| {
-        let machine = modules.log.read(Clone::clone);
+        let machine = modules.log.state();
         let id = group::find(&machine, &name);
         if !viewer.reads_group(&machine, id.unwrap_or(&name)) {
             return refused(StatusCode::FORBIDDEN, "this needs the Read right on the group");
@@ -108,10 +108,11 @@ impl History {
     }
 
     /// Samples the live groups with most lag, and forgets all others. At equal lag, a group that has samples stays.
-    fn add(&self, now_ms: u64, machine: &Machine) {
+    fn add(&self, now_ms: u64, wall_ms: i64, machine: &Machine) {
         let shared = machine.share_groups();
         let room = GROUPS_MAX.saturating_sub(shared.iter().count());
-        let live = ranked(machine).into_iter().enumerate().take_while(|(rank, group)| group.is_live || *rank < room);
+        let live =
+            ranked(machine).into_iter().enumerate().take_while(|(rank, group)| group.is_live(wall_ms) || *rank < room);
         let consumers = live.map(|(_, group)| group.id).filter(|id| shared.get(id).is_none());
         let mut ids: Vec<&str> = consumers.chain(shared.iter().map(|(id, _)| &**id)).collect();
         if ids.len() > GROUPS_MAX {

@@ -90,7 +90,7 @@ impl Rig {
 
     fn tick(&mut self) -> &mut Self {
         self.now_ms += INTERVAL_MS;
-        self.history.add(self.now_ms, &self.machine);
+        self.history.add(self.now_ms, self.now_ms as i64, &self.machine);
         self
     }
 
@@ -246,4 +246,14 @@ fn only_more_lag_displaces_a_sampled_group() {
     rig.commit(A, 6).tick().commit_as("equal", A, 5).commit_as(&long, A, 4).tick();
     let kept = ["g", "equal", "other-999", &long, &short(&long)].map(|id| rig.view(id, "")["history"] == "shown");
     assert_eq!((kept, rig.history.groups.lock().len()), ([false, false, true, true, false], GROUPS_MAX));
+}
+
+#[test]
+fn abandoned_groups_take_only_the_places_that_live_groups_leave() {
+    let mut rig = Rig::consuming();
+    for number in 0..GROUPS_MAX {
+        rig.commit_as(&format!("abandoned-{number}"), A, 0);
+    }
+    rig.commit(A, 999).now_ms += 3_600_000;
+    assert_eq!(rig.tick().view("g", "")["history"], "shown");
 }

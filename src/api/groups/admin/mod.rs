@@ -71,22 +71,23 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     if call.leadership_refusal().is_some() && link::leader(&call.api.cluster.status()).is_some() {
         return Ok(Reply::now(&answer, version));
     }
-    Ok(call.answer(Request::ListGroups, move |response| {
-        let answer = match response {
-            Response::Groups(groups) => {
-                // Read the offsets after the leader's response, so that a group with offsets is never missed.
-                let offsets = log.read(|machine| machine.group_offsets().clone());
-                let count = groups.len().max(offsets.group_count());
-                let list =
-                    || encode(&answer.with_groups(listed(groups, &offsets, &Filter::of(&request), version)), version);
-                return Some(crate::api::resources::long_lists::if_many(count, list));
-            }
-            Response::Refused(refusal) => {
-                answer.with_error_code(errors::code(refusal, ApiKey::ListGroups, version, &caller))
-            }
-            _ => return None,
+    // The empty request confirms the leadership. A list that the leader made in one step would hold all writes.
+    Ok(call.answer(Request::DescribeGroups(Vec::new()), move |response| {
+        let list = || {
+            let groups = match response {
+                Response::Refused(refusal) => Err(refusal),
+                _ => log.list_groups().ok_or(Refusal::NotLeader),
+            };
+            // Read the offsets after the groups, so that a group with offsets is never missed.
+            let offsets = log.read(|machine| machine.group_offsets().clone());
+            let answer = match groups {
+                Ok(groups) => answer.with_groups(listed(groups, &offsets, &Filter::of(&request), version)),
+                Err(refusal) => answer.with_error_code(errors::code(refusal, ApiKey::ListGroups, version, &caller)),
+            };
+            encode(&answer, version)
         };
-        Some(encode(&answer, version))
+        let count = log.read(|machine| machine.groups().len().max(machine.group_offsets().group_count()));
+        Some(crate::api::resources::long_lists::if_many(count, list))
     }))
 }
 

@@ -66,6 +66,7 @@ impl ExpiryHandler<'_> {
             || self.expiry.active_ms.get(group).is_some_and(|at_ms| *at_ms >= cutoff_ms)
             || self.transactions.has_offsets_of(group)
             || cx.machine.is_linked_group(group)
+            || cx.machine.groups().was_promoted_since(group, cutoff_ms)
         {
             return None;
         }

@@ -27,6 +27,14 @@ impl Expiry {
         }
         has_idle
     }
+
+    /// Counts the evictions that took effect. Apply keeps what was used after the entry was proposed.
+    pub(super) fn count_evictions(&mut self, machine: &Machine) {
+        let is_gone = |id: &i64| machine.producers().get(*id).is_none_or(|producer| producer.partitions.is_empty());
+        self.pressure.evicted_producers += self.evicting_producers.drain(..).filter(is_gone).count() as u64;
+        let ids = self.evicting_ids.drain(..).filter(|id| machine.transactions().get(id).is_none());
+        self.pressure.evicted_transactional_ids += ids.count() as u64;
+    }
 }
 
 impl ExpiryHandler<'_> {
@@ -47,7 +55,7 @@ impl ExpiryHandler<'_> {
             let has_stage = writer.is_some_and(|(id, _)| self.transactions.has_stage(id));
             if producer.last_used_ms < cutoff_ms && !has_stage && machine.may_expire_sequences(age.producer_id) {
                 excess = excess.saturating_sub(producer.bytes());
-                self.expiry.pressure.evicted_producers += u64::from(producer.last_used_ms >= expired_ms);
+                self.expiry.evicting_producers.extend((producer.last_used_ms >= expired_ms).then_some(age.producer_id));
                 page.expire.producers.push(age.producer_id);
             }
         }
@@ -98,7 +106,7 @@ impl ExpiryHandler<'_> {
             }
             *last = Some(age);
             if state.last_used_ms < cutoff_ms && !self.transactions.is_in_use(id) {
-                self.expiry.pressure.evicted_transactional_ids += u64::from(state.last_used_ms >= expired_ms);
+                self.expiry.evicting_ids.extend((state.last_used_ms >= expired_ms).then(|| id.to_owned()));
                 page.name_bytes += id.len();
                 page.expire.transactional_ids.push(id.to_owned());
             }

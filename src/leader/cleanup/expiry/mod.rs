@@ -4,6 +4,7 @@
 //!   `transactional.id.expiration.ms`. Both go earlier if their budget is nearly used (`budgets`).
 //! - `groups`: offsets and empty groups expire after `offsets.retention.minutes`.
 //! - Receipts of atomic writes expire at the time that each names.
+//! - Every `Expire` entry also removes some of the archived rows that a large deletion has left.
 //!
 //! A *pass* begins every minute. It takes one [`Page`] of each table at a time, and requests are served in between.
 //! The entry carries the cutoff time, so anything used before the entry is applied stays. While
@@ -54,6 +55,9 @@ pub(in crate::leader) struct Expiry {
     /// Transactional ids in an expiry entry in flight. They get a retriable error instead of a new stage, because an
     /// in-memory TV2 stage writes nothing that would stop the entry from removing the id.
     pub expiring: BTreeSet<Arc<str>>,
+    /// The producers and transactional ids that those entries remove before their time.
+    evicting_producers: Vec<i64>,
+    evicting_ids: Vec<String>,
     /// Outlasts the term.
     pub pressure: Pressure,
 }
@@ -67,6 +71,7 @@ enum Cursor {
     Offsets(Option<String>),
     EmptyGroups(Option<Arc<str>>),
     Receipts,
+    ArchivedRows,
 }
 
 /// What one step visits of a table, and the entry that removes the expired part of it.
@@ -140,7 +145,7 @@ impl Expiry {
         if is_due {
             self.check_ms = Some(now_ms + every_ms);
             let ids = [Cursor::Producers(None), Cursor::EarlierProducerIds(None), Cursor::TransactionalIds(None)];
-            let others = [Cursor::Offsets(None), Cursor::EmptyGroups(None), Cursor::Receipts];
+            let others = [Cursor::Offsets(None), Cursor::EmptyGroups(None), Cursor::Receipts, Cursor::ArchivedRows];
             ids.into_iter().chain(others).for_each(|cursor| self.begin(now_ms, cursor));
         }
         is_due
@@ -164,6 +169,7 @@ impl Expiry {
             return;
         }
         self.step_ms = (!self.cursors.is_empty()).then_some(cx.now.mono_ms);
+        self.count_evictions(cx.machine);
         for id in std::mem::take(&mut self.expiring) {
             if cx.machine.transactions().get(&id).is_none() {
                 transactions.forget_if_idle(&id);
@@ -211,6 +217,13 @@ impl ExpiryHandler<'_> {
                 let Some((until_ms, has_more)) = due else { return false };
                 self.propose(cx, Command::ExpireReceipts(until_ms));
                 return has_more;
+            }
+            Cursor::ArchivedRows => {
+                let has_rows = cx.machine.archive().has_obsolete_rows();
+                if has_rows {
+                    self.propose(cx, Command::Expire(Expire::default()));
+                }
+                return has_rows;
             }
         };
         if page.len() > 0 {
