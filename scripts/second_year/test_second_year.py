@@ -2,7 +2,6 @@
 
 import time
 from functools import partial
-from pathlib import Path
 
 from confluent_kafka import Producer
 from harness import COMPAT, Cluster, Node, run, say, tools
@@ -23,12 +22,10 @@ def aged(node, kind, first, count):
 
 def restart(nodes, hours_ago):
     """A running node would distrust a jump of its clock. Returns the seconds of the start."""
-    library = next(Path("/usr/lib").glob("**/faketime/libfaketime.so.1"))
-    clock = {"LD_PRELOAD": str(library), "FAKETIME": f"-{hours_ago}h", "DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}
     for node in nodes:
         if node.is_up:
             node.stop(600)
-        node.variables = clock if hours_ago else {}
+        node.variables = tools.shifted_clock(-hours_ago) if hours_ago else {}
     began = time.monotonic()
     for node in [node.launch() for node in nodes]:
         node.ready()
@@ -39,6 +36,7 @@ def age(cluster, percent):
     def leave(kind, count, turn=0):
         say(f"{percent} %: {count * percent // 100:,} {kind}")
         aged(cluster.leader(), kind, turn * count, count * percent // 100)
+        say(f"the largest node has {max(memory_mib(node.pid) for node in cluster.nodes):,.0f} MiB")
 
     restart(cluster.nodes, 6 * 24)
     cluster.cli("topic", "create", "events", "probe", "empty", "--partitions", 50)
@@ -86,7 +84,8 @@ def failover_seconds(cluster):
 
 
 def costs(case, percent):
-    old = Cluster(case, 3, name=f"aged-{percent}")
+    # Each of the abandoned groups would otherwise wait for more members.
+    old = Cluster(case, 3, ["group.initial.rebalance.delay.ms=0"], name=f"aged-{percent}")
     age(old, percent)
     await_quiet_log(case, old.leader())
     assert old.leader().metric(PRODUCER_BYTES.format("used")) < old.leader().metric(PRODUCER_BYTES.format("limit"))

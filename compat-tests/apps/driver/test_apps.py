@@ -5,7 +5,7 @@ import itertools
 from application import Plan
 from debezium import Debezium
 from fanout import Fanout
-from flink import Flink, FlinkCommit
+from flink import Flink, FlinkCommit, FlinkDown
 from harness import say
 from pytest import mark, param
 from quix import Quix
@@ -19,7 +19,8 @@ def cases(name, tier, apps, restarts, sizes=(1, 3), signals=("term", "kill"), ta
     """Returns a test for each application, cluster size and signal. The first one is the short form."""
     stage = mark.stage(name, restarts=(restarts, 1), patience=180, target=target, settings=settings)
     for number, (app, nodes, signal) in enumerate(itertools.product(apps, sizes, signals)):
-        marks = [stage, tier, mark.needs("java", *["postgresql"] * (app is Debezium)), *[mark.long] * (number > 0)]
+        needs = {Debezium: ["postgresql"], FlinkDown: ["faketime"]}.get(app, [])
+        marks = [stage, tier, mark.needs("java", *needs), *[mark.long] * (number > 0)]
         yield param(app, nodes, signal, id=f"{name}-{app.__name__}-{nodes}-{signal}", marks=marks)
 
 
@@ -27,6 +28,7 @@ CASES = [
     *cases("flink", mark.extended, [Flink], 2, [1], ["term"]),
     *cases("flink-commit", mark.extended, [FlinkCommit], 2, signals=["kill"]),
     *cases("streams", mark.extended, [Streams], 2),
+    *cases("flink-down", mark.full, [FlinkDown], 1, [1], ["kill"], settings=FlinkDown.SETTINGS),
     *cases("flink-long", mark.full, [Flink, FlinkCommit], 10, (3, 1)),
     *cases("streams-long", mark.full, [Streams], 10, (3, 1)),
     *(it for app in (Debezium, Spring, Quix, Fanout) for it in cases(app.__name__.lower(), mark.full, [app], 10)),

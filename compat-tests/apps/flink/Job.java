@@ -28,7 +28,7 @@ public final class Job {
                 .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
                 .setTransactionalIdPrefix("job")
                 // Flink's default of an hour is above the brokers' default transaction.max.timeout.ms.
-                .setProperty("transaction.timeout.ms", "900000")
+                .setProperty("transaction.timeout.ms", System.getProperty("timeout", "900000"))
                 .build();
         StreamExecutionEnvironment environment =
                 StreamExecutionEnvironment.createLocalEnvironment(2, localCluster(arguments[1], arguments[2]));
@@ -47,6 +47,9 @@ public final class Job {
         config.setString("rest.bind-port", restPort);
         config.setString("blob.server.port", blobPort);
         config.setString("execution.checkpointing.dir", "file://" + System.getProperty("user.dir") + "/checkpoints");
+        if (System.getProperty("checkpoint") != null) {
+            config.setString("execution.state-recovery.path", "file://" + System.getProperty("checkpoint"));
+        }
         return config;
     }
 

@@ -93,3 +93,9 @@ def class_path(folder: Path, *sources: Path, profile: str = "") -> str:
     name = "-".join(["jars", folder.name + profile, *(source.stem for source in sources)])
     built = cached(name, "".join(file.read_text() for file in (folder / "pom.xml", *sources)), build)
     return f"{built}:{built}/*"
+
+
+def shifted_clock(hours: int) -> dict[str, str]:
+    """Returns the variables that shift a process's wall clock. It needs faketime."""
+    library = next(Path("/usr/lib").glob("**/faketime/libfaketime.so.1"))
+    return {"LD_PRELOAD": str(library), "FAKETIME": f"{hours:+}h", "DONT_FAKE_MONOTONIC": "1", "NO_FAKE_STAT": "1"}

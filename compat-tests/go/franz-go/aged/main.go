@@ -102,7 +102,18 @@ func (w writer) checkpoint(number int) {
 	check(must(end.RequestWith(ctx, w)).ErrorCode)
 }
 
+func (w writer) joinAndLeave(group string) {
+	join := kmsg.JoinGroupRequest{Group: group, SessionTimeoutMillis: 45_000, RebalanceTimeoutMillis: 300_000, ProtocolType: "consumer"}
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range"}}
+	// The first response only gives the member its id.
+	join.MemberID = must(join.RequestWith(ctx, w)).MemberID
+	check(must(join.RequestWith(ctx, w)).ErrorCode)
+	leave := kmsg.LeaveGroupRequest{Group: group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: join.MemberID}}}
+	check(must(leave.RequestWith(ctx, w)).Members[0].ErrorCode)
+}
+
 func (w writer) group(number int) {
+	w.joinAndLeave(fmt.Sprint("abandoned-", number))
 	topic := kmsg.OffsetCommitRequestTopic{Topic: "events"}
 	for at := range int32(width) {
 		topic.Partitions = append(topic.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: at, LeaderEpoch: -1})
