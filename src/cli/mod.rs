@@ -1,12 +1,13 @@
 //! The command line. Parses the arguments, runs the command, and turns an error into a message and an exit code.
 //!
-//! Doc comments on clap items are the `--help` texts.
+//! Doc comments on clap items are the `--help` texts, and `examples` ends them. Begin reading at [`run`].
 
 mod backup;
 pub mod bench;
 mod broker;
 mod client;
 pub mod cluster;
+mod examples;
 pub mod group;
 pub mod health;
 mod hosts;
@@ -44,6 +45,9 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Runs a node. Without flags: one node for development, data in ./katomic-data, fsync on.
+    ///
+    /// `katomic start` runs a node too, in place of `redpanda start`: it reads /etc/redpanda/redpanda.yaml, and only
+    /// warns of unknown flags.
     #[command(alias = "start")]
     Serve(Box<serve::ServeArgs>),
     /// Shows the cluster's status, adds and removes nodes, and transfers leadership.
@@ -105,7 +109,7 @@ fn command_line() -> clap::Command {
     let dir = clap::arg!(--dir <DIR> "Writes a page for every command into this directory instead");
     let dir = dir.value_parser(clap::value_parser!(PathBuf));
     let line = CommandLine::command().long_version(crate::server::VERSION.as_str());
-    login::add_flags(line.mut_subcommand("man", |man| man.arg(dir)))
+    login::add_flags(line.mut_subcommand("man", |man| man.arg(dir))).mut_subcommands(examples::add)
 }
 
 /// Returns the main manual page, or writes all pages into `dir`.

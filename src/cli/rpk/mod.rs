@@ -146,9 +146,14 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn parse(words: Vec<OsString>) -> Result<Rpk, clap::Error> {
+/// Matches the words after `rpk` with its commands and flags.
+pub(super) fn matches(words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
     let typed = std::iter::once("rpk".into()).chain(words);
-    let matches = profile::with_options(Rpk::command()).try_get_matches_from(typed)?;
+    super::examples::add(profile::with_options(Rpk::command())).try_get_matches_from(typed)
+}
+
+fn parse(words: Vec<OsString>) -> Result<Rpk, clap::Error> {
+    let matches = matches(words)?;
     let mut line = Rpk::from_arg_matches(&matches)?;
     line.flags.add_options(&matches);
     Ok(line)
