@@ -77,7 +77,7 @@ enum TopicCommand {
         total: Option<i32>,
     },
     /// Shows the settings of a topic, and changes them.
-    #[command(visible_alias = "alter-config")]
+    #[command(visible_aliases = ["config", "alter-config"])]
     Configs(ConfigsArgs),
     Restore(Box<super::backup::topic::RestoreTopicArgs>),
     /// Writes each line of the standard input as a record.
@@ -90,7 +90,10 @@ enum TopicCommand {
 struct ConfigsArgs {
     /// The topic.
     name: String,
-    /// A setting to change.
+    /// The settings to change.
+    #[arg(value_parser = setting, value_name = "NAME=VALUE")]
+    settings: Vec<(String, String)>,
+    /// A setting to change, as in rpk.
     #[arg(long, short, value_parser = setting, value_name = "NAME=VALUE")]
     set: Vec<(String, String)>,
     /// A setting to reset to the cluster's default.
@@ -227,7 +230,8 @@ fn add_partitions(at: &str, names: &[String], more: i32, total: Option<i32>) -> 
 fn configs(at: &str, args: &ConfigsArgs) -> Result<Output, String> {
     let mut client = Client::leader(at)?;
     let mut changes: Vec<_> = args.reset.iter().map(|name| (DELETE, name.as_str(), None)).collect();
-    for (operation, pairs) in [(SET, &args.set), (APPEND, &args.append), (SUBTRACT, &args.subtract)] {
+    let operations = [(SET, &args.settings), (SET, &args.set), (APPEND, &args.append), (SUBTRACT, &args.subtract)];
+    for (operation, pairs) in operations {
         changes.extend(pairs.iter().map(|(name, value)| (operation, name.as_str(), Some(value.as_str()))));
     }
     if !changes.is_empty() {

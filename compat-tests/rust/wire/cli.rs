@@ -57,6 +57,13 @@ fn the_cli_creates_produces_to_consumes_and_deletes_a_topic() {
     let configs = rows(&broker, &["topic", "configs", &name, "--reset", "retention.ms", "--set", "segment.ms=60000"]);
     assert_eq!(of(&configs, "retention.ms")["set_here"], false);
     assert_eq!(of(&configs, "segment.ms")["value"], "60000");
+    for (command, value) in [("config", "120000"), ("configs", "180000")] {
+        let (plain, flagged) = (format!("segment.ms={value}"), format!("retention.ms={value}"));
+        let configs = rows(&broker, &["topic", command, &name, &plain, "--set", &flagged]);
+        assert_eq!(of(&configs, "segment.ms")["value"], value);
+        assert_eq!(of(&configs, "retention.ms")["value"], value);
+    }
+    assert!(refused(&broker, &["topic", "config", &name, "segment.ms=soon"], "").contains("segment.ms"));
 
     done(&broker, &["topic", "delete", &name], "");
     let err = refused(&broker, &["topic", "describe", &name], "");
