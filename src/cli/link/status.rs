@@ -115,10 +115,10 @@ pub(super) fn after_promotion(status: &Value, is_forced: bool) -> String {
     if is_forced {
         lines.push(match age(&status["round_age_ms"]) {
             Some(age) => format!(
-                "The last round began {age} ago. Later records may be missing, and consumers repeat what they have read \
+                "The last cycle began {age} ago. Later records may be missing, and consumers repeat what they have read \
                  since then."
             ),
-            None => "No round had ended, so records may be missing, and no group's offsets were copied.".to_owned(),
+            None => "No cycle had ended, so records may be missing, and no group's offsets were copied.".to_owned(),
         });
     }
     lines.extend(omissions(status));
