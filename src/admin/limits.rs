@@ -66,7 +66,31 @@ pub(super) async fn compute<T: Send + 'static>(
 }
 
 pub(super) async fn no_such_route(uri: Uri) -> (StatusCode, Json<Value>) {
-    let known = MISSING.iter().find(|(starts, _)| starts.split(' ').any(|start| uri.path().starts_with(start)));
-    let why = known.map_or("docs/operations.md lists the routes", |(_, why)| why);
-    refused(StatusCode::NOT_FOUND, &format!("not supported by Katomic: {why}"))
+    refused(StatusCode::NOT_FOUND, &why_missing(uri.path()))
+}
+
+fn why_missing(path: &str) -> String {
+    let trimmed = path.trim_end_matches('/');
+    let is_offsets = path.starts_with("/v1/groups/") && trimmed.ends_with("/offsets");
+    if trimmed == "/v1/atomic" || path.starts_with("/v1/queues/") || is_offsets {
+        return "this is the admin port; send this request to the port of --http-proxy-addr, usually 8082".to_owned();
+    }
+    let known = MISSING.iter().find(|(starts, _)| starts.split(' ').any(|start| path.starts_with(start)));
+    let why = known.map_or("docs/cli.md lists the routes", |(_, why)| why);
+    format!("not supported by Katomic: {why}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::why_missing;
+
+    #[test]
+    fn a_missing_route_names_the_right_port_or_the_list_of_routes() {
+        for path in ["/v1/atomic", "/v1/atomic/", "/v1/groups/shipping/offsets", "/v1/queues/mailers"] {
+            assert!(why_missing(path).contains("--http-proxy-addr"), "{path}");
+        }
+        for path in ["/v1/atomics", "/v1/groups/shipping"] {
+            assert!(why_missing(path).contains("docs/cli.md"), "{path}");
+        }
+    }
 }
