@@ -27,7 +27,7 @@ def check(case: Case) -> None:
     case.patience = WITHIN_SECONDS
     case.checks.append(case.spawn("node", sys.argv[1:]).check_running)
     case.wait("the node to be ready", lambda: page(ADMIN, "/v1/status/ready"))
-    example = re.findall(r"```python\n(.*?)```", README.read_text(), re.DOTALL)[0]
+    (example,) = re.findall(r"```python\n(from confluent_kafka .*?)```", README.read_text(), re.DOTALL)
     subprocess.run([sys.executable, "-c", example], check=True, timeout=WITHIN_SECONDS)
     for kind in ("order", "payment"):
         if read(f"{kind}s") != [f"{kind} {n}".encode() for n in range(TRANSACTIONS)]:

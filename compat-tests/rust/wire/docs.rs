@@ -24,7 +24,7 @@ const SECURED: &str = "Set up a secured node";
 
 /// Lines of blocks that are not run, and why.
 const NOT_RUN: &[(&str, &str)] = &[
-    ("katomic serve --pandaproxy-addr 127.0.0.1:8082", "takes the default ports; the others run against such a node"),
+    ("katomic serve --http-proxy-addr 127.0.0.1:8082", "takes the default ports; the others run against such a node"),
     ("katomic serve --schema-registry-addr 127.0.0.1:8081", "likewise"),
     ("systemctl restart katomic", "a service of the reader's machine"),
     ("systemctl reload katomic", "likewise; `reloading.rs` sends what it sends"),
