@@ -16,7 +16,7 @@ PAGE = (ROOT / "docs/queues.md").read_text()
 @mark.extended
 def test_two_workers_store_each_output_once_through_a_crash_and_a_new_epoch(case):
     cluster = Cluster(case, 3, [HTTP]).start()
-    for command in re.findall(r"^    katomic ((?:topic create|group config) .*)$", PAGE, re.MULTILINE):
+    for command in re.findall(r"^\$ katomic ((?:topic create|group config) .*)$", PAGE, re.MULTILINE):
         cluster.cli(*shlex.split(command))
     leader, worker = cluster.leader(), [sys.executable, ROOT / "docs/examples/python/queue_worker.py"]
     variables = os.environ | {"KATOMIC_BOOTSTRAP": cluster.bootstrap, "WORKER_HTTP": cluster.follower().http}
