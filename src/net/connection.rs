@@ -44,7 +44,7 @@ const READ_AHEAD_REQUESTS: usize = 3;
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A request that was called and is not answered yet.
-struct Waiting {
+struct PendingRequest {
     called: Called,
     /// Its share of the byte budget.
     share: OwnedSemaphorePermit,
@@ -56,7 +56,7 @@ struct Waiting {
 }
 
 /// A request that waits until the log admits more writes.
-struct Parked {
+struct ParkedRequest {
     frame: Frame,
     share: OwnedSemaphorePermit,
     received: Instant,
@@ -85,8 +85,8 @@ pub struct Connection<S> {
     settings: NetSettings,
     stopped: Task,
     reader: FrameReader,
-    parked: Option<Parked>,
-    queue: VecDeque<Waiting>,
+    parked: Option<ParkedRequest>,
+    queue: VecDeque<PendingRequest>,
     queue_bytes: usize,
     /// The bytes of ready responses in `queue` that wait behind earlier ones.
     ready_bytes: usize,
@@ -167,7 +167,7 @@ impl<S: Service> Connection<S> {
                     }
                 }
             }
-            let locks_records = |next: &Waiting| crate::api::APIS[next.called.row].ends_with_client();
+            let locks_records = |next: &PendingRequest| crate::api::APIS[next.called.row].ends_with_client();
             if matches!(self.ending, Some(End::ByClient | End::Socket(_))) && self.queue.iter().any(locks_records) {
                 return Poll::Ready(Ok(()));
             }
@@ -255,7 +255,7 @@ impl<S: Service> Connection<S> {
             if parked.admitted.as_mut().poll(cx).is_pending() {
                 return Ok(false);
             }
-            if let Some(Parked { frame, share, received, .. }) = self.parked.take() {
+            if let Some(ParkedRequest { frame, share, received, .. }) = self.parked.take() {
                 if let Some(trail) = frame.trail() {
                     trail.reached(Moment::Admitted, Instant::now());
                 }
@@ -312,7 +312,7 @@ impl<S: Service> Connection<S> {
         if frame.waits_for_admission() {
             let mut admitted: Task = Box::pin(self.service.admitted());
             if admitted.as_mut().poll(cx).is_pending() {
-                self.parked = Some(Parked { frame, share, received, admitted });
+                self.parked = Some(ParkedRequest { frame, share, received, admitted });
                 return Ok(());
             }
         }
@@ -331,7 +331,7 @@ impl<S: Service> Connection<S> {
             Reply::Later(_) | Reply::Silent(_) => 0,
         };
         self.ready_bytes += ready_bytes;
-        self.queue.push_back(Waiting { called, share, received, ready_bytes, trail });
+        self.queue.push_back(PendingRequest { called, share, received, ready_bytes, trail });
         Ok(())
     }
 

@@ -35,13 +35,13 @@ const SMALL_GROUP_ENTRIES_MAX: u64 = 16;
 
 /// A piece of the next vectored write.
 enum Part {
-    /// Frame headers: the bytes of `Batch::heads` from the end of the previous such part up to this position.
+    /// Frame headers: the bytes of `FrameBatch::heads` from the end of the previous such part up to this position.
     HeadsTo(usize),
     Payload(Bytes),
 }
 
 /// An index update that is applied after the batch is written.
-enum Change {
+enum IndexUpdate {
     Entry(LogIndex, Term, u64),
     TruncateFrom(LogIndex),
     Purge(LogIndex),
@@ -49,15 +49,15 @@ enum Change {
 
 /// Frames that are encoded but not yet written. The buffers are reused for the next group.
 #[derive(Default)]
-struct Batch {
+struct FrameBatch {
     heads: Vec<u8>,
     parts: Vec<Part>,
-    changes: Vec<Change>,
+    changes: Vec<IndexUpdate>,
 }
 
 /// The index that the next entry must have. In an empty log `exact` is false, and any higher index is allowed too.
 #[derive(Clone, Copy, Debug)]
-struct Next {
+struct NextIndex {
     index: LogIndex,
     exact: bool,
 }
@@ -81,8 +81,8 @@ pub(super) struct Writer {
     /// The header CRC of the last frame, including those in `batch`.
     crc: u32,
     carried: Carried,
-    next: Next,
-    batch: Batch,
+    next: NextIndex,
+    batch: FrameBatch,
     /// Moving average of the write size, so that one small write among large ones does not trigger zero-filling.
     group_bytes: u64,
 }
@@ -112,8 +112,8 @@ impl Writer {
             synced_to: opened.position,
             crc: opened.crc,
             carried: opened.carried,
-            next: Next { index: next, exact: !empty },
-            batch: Batch::default(),
+            next: NextIndex { index: next, exact: !empty },
+            batch: FrameBatch::default(),
             group_bytes: 0,
         };
         writer.count_files();
@@ -192,19 +192,19 @@ impl Writer {
             Action::TruncateFrom(from) => {
                 let kept_from = self.carried.purged.as_ref().map_or(LogIndex(0), |(purged, _)| LogIndex(purged.0 + 1));
                 if from < self.next.index {
-                    self.next = Next { index: from.max(kept_from), exact: from > kept_from };
+                    self.next = NextIndex { index: from.max(kept_from), exact: from > kept_from };
                 }
                 self.stage(FrameKind::Truncate, none, from, Vec::new())?;
-                self.batch.changes.push(Change::TruncateFrom(from));
+                self.batch.changes.push(IndexUpdate::TruncateFrom(from));
                 Ok(())
             }
             Action::Purge(index, log_id) => {
                 if self.next.index <= LogIndex(index.0 + 1) {
-                    self.next = Next { index: LogIndex(index.0 + 1), exact: false };
+                    self.next = NextIndex { index: LogIndex(index.0 + 1), exact: false };
                 }
                 self.carried.purge(index, log_id.clone());
                 self.stage(FrameKind::Purge, none, index, vec![log_id])?;
-                self.batch.changes.push(Change::Purge(index));
+                self.batch.changes.push(IndexUpdate::Purge(index));
                 Ok(())
             }
         }
@@ -216,9 +216,9 @@ impl Writer {
             let text = format!("entry {} appended where {} comes next", frame.index.0, self.next.index.0);
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
-        self.next = Next { index: LogIndex(frame.index.0 + 1), exact: true };
+        self.next = NextIndex { index: LogIndex(frame.index.0 + 1), exact: true };
         let position = self.stage(FrameKind::Entry, frame.term, frame.index, frame.payload)?;
-        self.batch.changes.push(Change::Entry(frame.index, frame.term, position));
+        self.batch.changes.push(IndexUpdate::Entry(frame.index, frame.term, position));
         Ok(())
     }
 
@@ -276,9 +276,9 @@ impl Writer {
         let mut index = self.shared.index.write();
         for change in self.batch.changes.drain(..) {
             match change {
-                Change::Entry(entry, term, position) => index.push(&self.active, entry, term, position),
-                Change::TruncateFrom(from) => index.truncate_from(from),
-                Change::Purge(to) => index.purge(to),
+                IndexUpdate::Entry(entry, term, position) => index.push(&self.active, entry, term, position),
+                IndexUpdate::TruncateFrom(from) => index.truncate_from(from),
+                IndexUpdate::Purge(to) => index.purge(to),
             }
         }
         Ok(())

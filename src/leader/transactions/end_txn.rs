@@ -30,7 +30,7 @@ const END_TXN_TV2: i16 = 5;
 
 /// The decision on an EndTxn with the current producer id and epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum EndTxnDecision {
     /// Propose it.
     Propose,
     /// It is done already, or there is nothing to do.
@@ -68,9 +68,9 @@ impl TransactionHandler<'_> {
         let verdict = self.decide_end(cx, id, state, caller, request);
         self.transactions.entry(id).handled = Some(request.producer);
         match verdict {
-            Verdict::Propose => self.propose_end(cx, id, state, (caller, token), request),
-            Verdict::Done => confirmed(cx, token, Ok(state.producer)),
-            Verdict::Refused(refusal) => confirmed(cx, token, Err(refusal)),
+            EndTxnDecision::Propose => self.propose_end(cx, id, state, (caller, token), request),
+            EndTxnDecision::Done => confirmed(cx, token, Ok(state.producer)),
+            EndTxnDecision::Refused(refusal) => confirmed(cx, token, Err(refusal)),
         }
     }
 
@@ -81,19 +81,19 @@ impl TransactionHandler<'_> {
         state: &TransactionalId,
         caller: &Caller,
         request: &EndTxn,
-    ) -> Verdict {
+    ) -> EndTxnDecision {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
         let tv2 = request.version >= END_TXN_TV2;
         if let Some(stage) = stage.filter(|stage| stage.is_live()) {
             if !request.commit || stage.is_whole() {
-                return Verdict::Propose;
+                return EndTxnDecision::Propose;
             }
             self.stage_handler().abort_stage(cx, id, AbortCause::Hole);
-            return Verdict::Refused(Refusal::TransactionLost);
+            return EndTxnDecision::Refused(Refusal::TransactionLost);
         }
         if stage.is_some() || is_lost(cx, id, state, !tv2) {
             if !request.commit {
-                return Verdict::Propose;
+                return EndTxnDecision::Propose;
             }
             // This leader has reported the other causes already.
             match stage.map(|stage| stage.aborted) {
@@ -101,18 +101,22 @@ impl TransactionHandler<'_> {
                 Some(Some(AbortCause::Inherited)) => self.transactions.aborts.report(id, AbortCause::Inherited),
                 Some(_) => {}
             }
-            return Verdict::Refused(Refusal::TransactionLost);
+            return EndTxnDecision::Refused(Refusal::TransactionLost);
         }
         if tv2 {
-            return if request.commit { Verdict::Refused(Refusal::InvalidTxnState) } else { Verdict::Propose };
+            return if request.commit {
+                EndTxnDecision::Refused(Refusal::InvalidTxnState)
+            } else {
+                EndTxnDecision::Propose
+            };
         }
         if !request.commit && aborts_unlogged(cx, state, caller) {
-            return Verdict::Propose;
+            return EndTxnDecision::Propose;
         }
         // TV1 without a transaction: the retry of the last EndTxn of this epoch, or of one that never began.
         let last = state.last_end.filter(|last| last.epoch == request.producer.epoch).map(|last| last.result);
         let same = last.map_or(!request.commit, |last| last == result_of(request.commit));
-        if same { Verdict::Done } else { Verdict::Refused(Refusal::InvalidTxnState) }
+        if same { EndTxnDecision::Done } else { EndTxnDecision::Refused(Refusal::InvalidTxnState) }
     }
 
     fn propose_end(

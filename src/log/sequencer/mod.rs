@@ -54,7 +54,7 @@ use admission::Admission;
 pub(crate) use admission::WriterLoad;
 use deadlines::Deadlines;
 pub(crate) use disk_space::DiskStatus;
-use replies::{Held, Waiting};
+use replies::{HeldResponse, Waiting};
 
 /// A running Raft node.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -121,7 +121,7 @@ struct State {
     /// Requests with a lower token were refused when the quorum was lost.
     refused_before: Token,
     /// Responses that wait for a lease, in order.
-    held: VecDeque<Held>,
+    held: VecDeque<HeldResponse>,
     /// A heartbeat was requested for the held responses.
     lease_requested: bool,
     /// The options and the pass of the request being decided.

@@ -57,7 +57,7 @@ pub(super) fn log_note(note: &OutboxNote) {
 
 /// What a held response waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum LeadershipProof {
     /// A lease.
     Lease,
     /// A quorum's acceptance of a message sent after this time.
@@ -65,10 +65,10 @@ pub(super) enum Need {
 }
 
 /// A response that is held back.
-pub(super) struct Held {
+pub(super) struct HeldResponse {
     waiting: Waiting,
     response: Response,
-    need: Need,
+    need: LeadershipProof,
     /// When it is replaced by `NotLeader`, in monotonic milliseconds.
     until_ms: u64,
 }
@@ -80,7 +80,7 @@ impl Sequencer {
         if nothing || state.term.is_some_and(|term| self.lease.is_valid(term)) {
             return self.send(state, token, response);
         }
-        self.hold(state, now, token, response, Need::Lease);
+        self.hold(state, now, token, response, LeadershipProof::Lease);
     }
 
     /// Sends a response once a quorum has confirmed, after this call, that this node is still the leader.
@@ -89,7 +89,7 @@ impl Sequencer {
         if response.claims_nothing() || state.term.is_some_and(|term| self.lease.is_confirmed(term, since)) {
             return self.send(state, token, response);
         }
-        self.hold(state, now, token, response, Need::Since(since));
+        self.hold(state, now, token, response, LeadershipProof::Since(since));
     }
 
     /// Sends a response that is valid whichever node is the leader.
@@ -108,10 +108,10 @@ impl Sequencer {
         }
     }
 
-    fn hold(&self, state: &mut State, now: Now, token: Token, response: Response, need: Need) {
+    fn hold(&self, state: &mut State, now: Now, token: Token, response: Response, need: LeadershipProof) {
         let Some(waiting) = take(state, token) else { return };
         let until_ms = now.mono_ms + LOST_MS;
-        state.held.push_back(Held { waiting, response, need, until_ms });
+        state.held.push_back(HeldResponse { waiting, response, need, until_ms });
         self.request_lease(state);
     }
 
@@ -134,10 +134,10 @@ impl Sequencer {
             return;
         }
         let leased = state.term.is_some_and(|term| self.lease.is_valid(term));
-        let ready = |need: Need| match (need, state.term) {
+        let ready = |need: LeadershipProof| match (need, state.term) {
             (_, None) => false,
-            (Need::Lease, Some(_)) => leased,
-            (Need::Since(since), Some(term)) => self.lease.is_confirmed(term, since),
+            (LeadershipProof::Lease, Some(_)) => leased,
+            (LeadershipProof::Since(since), Some(term)) => self.lease.is_confirmed(term, since),
         };
         let (mut kept, mut gone) = (std::collections::VecDeque::new(), Vec::new());
         for held in std::mem::take(&mut state.held) {
