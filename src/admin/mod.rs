@@ -21,6 +21,8 @@
 //! | `/v1/link` and below | the link to another cluster; see `link.rs` |
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
+//!
+//! Begin reading at `serve_secured`, which puts the routes together.
 
 mod auth;
 pub mod cluster;

@@ -17,6 +17,8 @@
 //!    [`topics`] and [`transactions`]. No subject imports another.
 //! 6. The `table`, which gives each API its handler and its rule.
 //! 7. `dispatch` and [`forward`], which take a frame to its handler on this node or on the leader.
+//!
+//! Begin reading at `Api::call` in `dispatch/mod.rs`. `topics/delete_records.rs` is a short handler.
 
 mod catalog;
 pub mod cluster;

@@ -1,4 +1,6 @@
 //! A small Kafka client with one blocking connection, for the command line and the link.
+//!
+//! Begin reading at `Client::connect_with`, and then `Client::request`.
 
 mod responses;
 mod secure;

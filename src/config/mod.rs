@@ -4,6 +4,8 @@
 //! [`Choices`] is one source, with every field optional: a file, or the command line with its environment
 //! variables. [`Config::resolve`] merges the sources into the effective [`Config`], and names the key of any invalid
 //! value.
+//!
+//! Begin reading at `Config::resolve`. The resource limits are in `limits.rs`.
 
 pub mod address;
 pub(crate) mod boolean;

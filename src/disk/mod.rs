@@ -2,6 +2,8 @@
 //!
 //! `wal` and `segments` access files only through [`Disk`]. Tests can therefore tear, lose and fail writes (`faulty`),
 //! and the simulation runs without a file system.
+//!
+//! Begin reading at the traits `Disk` and `File`. `real.rs` implements them on the real file system.
 
 use std::fmt::Debug;
 use std::io;

@@ -12,6 +12,8 @@
 //!
 //! This module is a Kafka client inside the node ([`Session`](crate::api::Session)), with the principal of its user. So
 //! every node serves every route, and `api` checks all rights and quotas.
+//!
+//! Begin reading at `respond` in `routes.rs`, which takes a request to its handler.
 
 mod atomic;
 mod body;

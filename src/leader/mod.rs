@@ -23,6 +23,8 @@
 //! other subjects must follow, and `follow` passes that on at once.
 //!
 //! `docs/architecture.md` has the glossary.
+//!
+//! Begin reading at `Leader::handle`. `transactions/end_txn.rs` shows how a request becomes an entry.
 
 pub mod cleanup;
 mod dispatch;

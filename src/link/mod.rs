@@ -3,6 +3,8 @@
 //! It runs on the leader, on threads of its own, and reads the source as a `read_committed` consumer does. One thread
 //! runs the rounds, and one for each of the source's brokers copies records. A new leader goes on from the replicated
 //! state alone (`state/link/mod.rs`).
+//!
+//! Begin reading at `start`, and then `run` in `rounds.rs`. The manual calls a round a *cycle*.
 
 mod checks;
 pub(crate) mod cursor;

@@ -9,6 +9,9 @@
 //! The parts form layers, and none imports a higher one. From the lowest: entries and status types, [`raft`],
 //! [`checkpoint`], [`sequencer`], [`peers`], [`cleanup`], [`cluster`], `archive`, `offline`, and [`Log`], which
 //! [`start`] assembles. `layers.txt` describes them, and a test enforces it. Most methods of [`Log`] are in `handle`.
+//!
+//! Begin reading at `Sequencer::submit` in `sequencer/requests.rs`, where a request enters. `Replica::apply` in
+//! `raft/replica.rs` applies its entry once Raft has committed it.
 
 use std::sync::Arc;
 use std::time::Duration;

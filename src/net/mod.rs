@@ -6,6 +6,8 @@
 //! There are limits on the number of connections, each connection's pending requests (count and bytes), unwritten
 //! responses, and the bytes of all requests together (`queued.max.request.bytes`). At a limit on requests or responses
 //! the socket is not read, and TCP pushes back.
+//!
+//! Begin reading at `Connection::poll_all` in `connection.rs`, which is the loop of one connection.
 
 mod admission;
 mod connection;

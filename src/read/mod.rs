@@ -2,6 +2,8 @@
 //!
 //! All partitions of a response are read at one visible index, the Raft log index up to which readers can see entries.
 //! A partition that was read to its end is not read again until it changes, within a fetch or within a session.
+//!
+//! Begin reading at `Reader::fetch_watching`, which reads, waits, and reads again. `waiters.rs` wakes it.
 
 mod cold;
 pub(crate) mod committed;

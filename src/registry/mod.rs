@@ -3,6 +3,8 @@
 //! The registry's store is the topic [`TOPIC`], and a [`View`] is what its records add up to. A [`Decider`] turns a
 //! request into a [`Plan`]: an answer, and the records that must be appended at the view's end before it is sent.
 //! `http` appends them under that condition, and decides again if another writer came first.
+//!
+//! Begin reading at `Decider::decide`.
 
 mod answer;
 mod audit;

@@ -1,7 +1,9 @@
 //! The SASL mechanisms. SCRAM and PLAIN do no I/O: the caller supplies the stored credential. OAUTHBEARER reads its
 //! issuer's keys.
 //!
-//! Errors are reasons for the server's log, and never contain a secret. Clients are all told the same.
+//! Errors are reasons for the server's log, and never contain a secret. Every client gets the same error.
+//!
+//! Begin reading at `scram.rs`. `oauth.rs` validates tokens, and `basic.rs` checks passwords on the HTTP ports.
 
 pub(crate) mod basic;
 pub(crate) mod counted;

@@ -3,6 +3,8 @@
 //!
 //! The module is pure: a schema can name only the references that the caller passes and some built-in files. Every
 //! input is untrusted, and `limits.rs` bounds its size, depth and work.
+//!
+//! Begin reading at `Schema::parse`, and then `Schema::incompatibilities`.
 
 mod avro;
 mod comparison;

@@ -4,9 +4,12 @@
 //! writer thread appends to the files after an entry is applied, without fsync. The Raft log is the source of truth:
 //! after a crash the files are truncated to the last checkpoint, and the rest is written again from the Raft log.
 //!
-//! One atomic log index, the visible index, controls what readers see. `log::apply` pushes an entry's batches to all
-//! tails, and then publishes the entry's index. A reader loads that index once per request and reads every partition as
-//! of it, so all batches of an entry become visible together.
+//! One atomic log index, the visible index, controls what readers see. `Replica::apply` pushes an entry's batches to
+//! all tails, and then publishes the entry's index. A reader loads that index once per request and reads every
+//! partition as of it, so all batches of an entry become visible together.
+//!
+//! Begin reading at `apply.rs`, where batches arrive. `writer/mod.rs` writes them to files, and `reader/mod.rs` reads
+//! them.
 
 mod apply;
 mod archive;

@@ -8,6 +8,8 @@
 //! Requests flow from `net` to `api`, and on to `log` (writes) or `read` (fetches). `log` wakes `read` once for each
 //! run of applied entries, and `admin` reads from both. Kafka connections, the HTTP listeners, the admin server and
 //! Raft each have a tokio runtime, so that no admin request delays a client.
+//!
+//! Begin reading at `run`, the entry point of a node. The binary calls its variant `run_from`.
 
 mod forming;
 mod http;
@@ -356,7 +358,7 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
         tracing::warn!(
             prefix = config.settings.outbox_fused_prefix,
             "outbox.fused.enabled: records of clients with this prefix are acknowledged before they are in the log; \
-             see docs/outbox.md"
+             see docs/fused.md"
         );
     }
     Ok(DataDir { path, _lock: lock })

@@ -12,6 +12,8 @@
 //!
 //! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
 //! and after KIP-890. `docs/transactions.md` describes them.
+//!
+//! Begin reading at `Command` in `command/mod.rs`, which lists what an entry can do, and then `Machine::apply`.
 
 pub(crate) mod ages;
 pub mod archive;

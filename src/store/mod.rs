@@ -5,6 +5,8 @@
 //! numbered blocks (`bundle.rs`). [`Cache`] serves ranges of bundles as files.
 //!
 //! This module does not know what the objects mean. Its callers choose the keys, and never reuse one for other content.
+//!
+//! Begin reading at `Store::put` and `Store::get`.
 
 #[cfg(not(feature = "simulation"))]
 mod backends;

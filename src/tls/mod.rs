@@ -1,5 +1,7 @@
 //! TLS for the Kafka, admin and peer ports: certificates that are reloaded while the node runs, and the principal of
 //! the other side's certificate.
+//!
+//! Begin reading at `Tls::open`, and then `Tls::accept`.
 
 mod any_host;
 pub(crate) mod client;

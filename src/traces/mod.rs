@@ -6,6 +6,8 @@
 //!
 //! Requests never wait for the collector. They go through a bounded queue, and those that do not fit are dropped and
 //! counted. Without a collector there is no [`Tracer`], and nothing is recorded.
+//!
+//! Begin reading at `Tracer::follow`, which starts a trace, and `Tracer::answered`, which ends it.
 
 mod collector;
 mod http;

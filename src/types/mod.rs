@@ -1,5 +1,7 @@
 //! Types that all modules share: ids, record batches and their codecs, refusals, and the tables of settings. This
 //! module imports no other.
+//!
+//! Begin reading at `ids.rs`, and then `refusal.rs` and `record_batch/mod.rs`.
 
 pub mod acl;
 pub(crate) mod atomic;

@@ -4,6 +4,8 @@
 //! takes all queued operations as a group, writes them, and calls fdatasync once (group commit).
 //!
 //! `docs/storage.md` describes the format, and why a crash loses nothing that was acknowledged.
+//!
+//! Begin reading at `Wal::append`, and then `Writer::run` in `writer.rs`. `recovery.rs` opens the log at a start.
 
 use std::path::PathBuf;
 use std::sync::Arc;
