@@ -71,7 +71,8 @@ enum CredentialsSource {
 #[derive(Debug, Args)]
 pub(super) struct Moment {
     /// Stops before the first entry that is later than this: 2030-01-31T08:00:00+01:00, "2030-01-31 07:00" (UTC),
-    /// milliseconds since 1970, or a time ago such as -10m [default: the end of the backup]
+    /// milliseconds since 1970, or a time ago such as -10m [default: the end of the backup; `topic restore` stops
+    /// before the topic was deleted]
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
     to_time: Option<i64>,
     /// Stops after the log entry with this index.
