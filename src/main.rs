@@ -52,6 +52,7 @@ const HUGE_BYTES: usize = 24 << 20;
 /// # Safety
 /// The caller owns the block, which has at least [`HUGE_BYTES`], and no longer needs its contents.
 #[cold]
+#[inline(never)]
 unsafe fn release_pages(block: *mut u8, size: usize) {
     /// A multiple of every system's page size.
     const STEP: usize = 64 << 10;
