@@ -359,12 +359,8 @@ mod tests {
         let same = fs::File::open(&path).unwrap();
         rustix::fs::fadvise(&same, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         file.fetch_ahead(0, LEN as u64);
-        let began = std::time::Instant::now();
         // The reads were begun, and end by themselves.
-        while cached(&same, LEN) < LEN {
-            assert!(began.elapsed() < std::time::Duration::from_secs(20), "{} of {LEN} bytes", cached(&same, LEN));
-            std::thread::yield_now();
-        }
+        crate::testing::until("the whole range is cached", || cached(&same, LEN) >= LEN);
     }
 
     #[test]

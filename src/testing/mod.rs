@@ -4,3 +4,6 @@ pub(crate) mod fuzz;
 pub(crate) mod golden;
 mod layers;
 mod tidy;
+mod wait;
+
+pub(crate) use wait::{PATIENCE, until, until_async};

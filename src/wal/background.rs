@@ -148,6 +148,7 @@ mod tests {
     use super::super::index::Index;
     use super::*;
     use crate::disk::FaultyDisk;
+    use crate::testing::until;
     use crate::types::LogIndex;
     use std::path::PathBuf;
 
@@ -195,10 +196,7 @@ mod tests {
         let (sender, thread) = start(Arc::new(disk.clone()), PathBuf::from("/"), shared).unwrap();
         let began = Instant::now();
         sender.send(Job::Retire(files)).unwrap();
-        while left() > 6 {
-            assert!(began.elapsed() < Duration::from_secs(10), "the purge goes on");
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        until("three files are removed", || left() <= 6);
         assert!(began.elapsed() > UNLINK_EVERY, "two files, with a pause between");
         drop(sender);
         thread.join().unwrap();
@@ -232,17 +230,10 @@ mod tests {
         let [one, two, _active] = [1, 2, 3].map(|n| log(&disk, n));
         let shared = Arc::new(Shared::new(Index::new(None, None), Spares::new(len)));
         let (sender, thread) = start(Arc::new(disk.clone()), PathBuf::from("/"), shared.clone()).unwrap();
-        let until = |bytes: u64| {
-            let began = Instant::now();
-            while shared.spares.bytes() != bytes {
-                assert!(began.elapsed() < Duration::from_secs(20), "{} bytes are kept", shared.spares.bytes());
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        };
         sender.send(Job::Retire(vec![one, two])).unwrap();
-        until(2 * len);
+        until("both files are spares", || shared.spares.bytes() == 2 * len);
         disk.set_capacity(4 * len);
-        until(0);
+        until("the spares are deleted", || shared.spares.bytes() == 0);
         drop(sender);
         thread.join().unwrap();
         assert_eq!(names(&disk), [file_name(3)]);

@@ -85,7 +85,7 @@ pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
             }
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(20), created).await.expect("it serves");
+    tokio::time::timeout(crate::testing::PATIENCE, created).await.expect("it serves");
     api
 }
 

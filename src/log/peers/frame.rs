@@ -195,7 +195,7 @@ mod tests {
         round(vec![Bytes::from(vec![9; 3 << 20])]).await;
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_frame_write_completes_for_a_slow_peer_and_times_out_for_a_stalled_one() {
         let (mut near, mut far) = tokio::io::duplex(1_000);
         let pieces = [Bytes::from(vec![9; 30_000])];

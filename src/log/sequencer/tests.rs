@@ -10,6 +10,7 @@ use crate::log::tests::gate::GateDisk;
 use crate::log::tests::{PARTITION, TestNode, acked, answer, caller, is_ack, produce, start};
 use crate::os::Instant;
 use crate::state::command::OffsetWrite;
+use crate::testing::until_async;
 use crate::types::{Offset, Refusal};
 
 /// Starts a node with a topic, and waits for all election notifications. A late one would undo what a test injects.
@@ -126,11 +127,7 @@ async fn a_new_leader_without_a_quorum_reports_no_leader() {
     // Its first entry is not applied: those who elected it are gone.
     node.sequencer().leadership(Some(Term(term.0 + 1)), vec![[1, 2, 3].into()]);
     assert!(!node.sequencer().is_alone(), "they may be on their way");
-    let began = Instant::now();
-    while !node.sequencer().is_alone() {
-        assert!(began.elapsed() < Duration::from_secs(20), "nobody answers");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_async("nobody answers", async || node.sequencer().is_alone()).await;
     assert_eq!(node.log.status().leader_there(), None, "health says so");
     node.sequencer().leadership(None, alone());
     assert!(!node.sequencer().is_alone());

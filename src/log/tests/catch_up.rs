@@ -250,11 +250,7 @@ async fn a_follower_with_a_full_disk_stays_up_and_catches_up_when_space_returns(
     let full = (leader + 1) % 3;
     let used = u64::MAX - disk(&cluster.disks[full]).free_bytes(Path::new(DIR)).unwrap();
     cluster.disks[full].set_capacity(used + (6 << 20));
-    let began = Instant::now();
-    while cluster.node(full).segments.has_reserve() {
-        assert!(began.elapsed() < LONG, "low space is noticed");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_async("low space is noticed", async || !cluster.node(full).segments.has_reserve()).await;
     // Twice as much as it has space for: the others have it.
     for n in 0..48u8 {
         cluster.produce(&vec![n; 256 << 10]).await;

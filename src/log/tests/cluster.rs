@@ -59,16 +59,8 @@ impl Cluster {
 
     /// The node that serves, as soon as there is one.
     pub(super) async fn leader(&self) -> usize {
-        let found = async {
-            loop {
-                let serving = |node: &Option<TestNode>| node.as_ref().is_some_and(|node| node.log.status().serving);
-                if let Some(at) = self.nodes.iter().position(serving) {
-                    return at;
-                }
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(LONG, found).await.expect("a leader in time")
+        let serving = |node: &Option<TestNode>| node.as_ref().is_some_and(|node| node.log.status().serving);
+        until_async("a leader serves", async || self.nodes.iter().position(serving)).await
     }
 
     /// Produces a record and returns its offset. A short stall of the machine can change the leader, so this retries on
@@ -105,15 +97,7 @@ impl Cluster {
 
     pub(super) async fn restart(&mut self, at: usize) {
         // The killed node's listener goes with its runtime, a moment later.
-        let bound = async {
-            loop {
-                match TcpListener::bind(&self.addresses[at]) {
-                    Ok(listener) => return listener,
-                    Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-                }
-            }
-        };
-        let listener = tokio::time::timeout(LONG, bound).await.expect("the port is free again");
+        let listener = until_async("the port is free", async || TcpListener::bind(&self.addresses[at])).await;
         self.nodes[at] = Some(self.open(at, Some(listener)).await.unwrap());
     }
 
@@ -122,12 +106,7 @@ impl Cluster {
         let state = |node: &TestNode| node.log.read(|machine| (machine.applied(), machine.to_bytes()));
         let goal = self.nodes.iter().flatten().map(|node| node.log.status().applied).max().flatten();
         for node in self.nodes.iter().flatten() {
-            let reached = async {
-                while node.log.status().applied < goal {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-            };
-            tokio::time::timeout(LONG, reached).await.expect("it follows in time");
+            until_async("the node has caught up", async || node.log.status().applied >= goal).await;
         }
         let (goal, expected) = state(self.node(at));
         for node in self.nodes.iter().flatten() {
@@ -166,20 +145,15 @@ async fn three_empty_nodes_form_one_cluster_and_replicate_the_same_records() {
         );
     }
     // The heartbeats tell the followers who leads, and who follows closely.
-    let told = async {
-        loop {
-            let leader = Some(cluster.leader().await as u64 + 1);
-            let knows = |node: &TestNode| {
-                let status = node.log.status();
-                status.leader == leader && status.members.iter().all(|member| member.in_sync)
-            };
-            if cluster.nodes.iter().flatten().all(knows) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+    let is_told = async || {
+        let leader = Some(cluster.leader().await as u64 + 1);
+        let knows = |node: &TestNode| {
+            let status = node.log.status();
+            status.leader == leader && status.members.iter().all(|member| member.in_sync)
+        };
+        cluster.nodes.iter().flatten().all(knows)
     };
-    tokio::time::timeout(LONG, told).await.expect("all are in sync, and know");
+    until_async("every node knows that all are in sync", is_told).await;
     cluster.stop().await;
 }
 
@@ -239,15 +213,7 @@ async fn a_member_whose_disk_was_emptied_is_refused() {
     let victim = (leader + 1) % 3;
     cluster.kill(victim);
     cluster.disks[victim] = FaultyDisk::new(99);
-    let bound = async {
-        loop {
-            match TcpListener::bind(&cluster.addresses[victim]) {
-                Ok(listener) => return listener,
-                Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-            }
-        }
-    };
-    let listener = tokio::time::timeout(LONG, bound).await.expect("the port is free again");
+    let listener = until_async("the port is free", async || TcpListener::bind(&cluster.addresses[victim])).await;
     let (empty, options) =
         (disk(&cluster.disks[victim]), node_options(victim as u64 + 1, &cluster.addresses, Some(listener)));
     let refused = tokio::task::spawn_blocking(move || open(&empty, options).err()).await.unwrap();

@@ -53,14 +53,7 @@ struct OldNode {
 
 impl OldNode {
     async fn start(node_id: u64, address: &str, of: &TestNode) -> Self {
-        let began = Instant::now();
-        let listener = loop {
-            match TcpListener::bind(address).await {
-                Ok(listener) => break listener,
-                Err(error) => assert!(began.elapsed() < LONG, "{address}: {error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        };
+        let listener = until_async("the port is free", async || TcpListener::bind(address).await).await;
         let address = listener.local_addr().unwrap().to_string();
         let node = entry::Node { rpc: address.clone(), ..entry::Node::default() };
         let standing = ClusterStatus::Invited(of.log.node.peers.identity().cluster_id);
@@ -197,11 +190,7 @@ async fn an_old_build_cannot_join_while_a_feature_level_raise_is_in_flight() {
     let old = OldNode::start(2, &peer_address(), &node).await;
     gate.close();
     node.log.allow_feature_level(LATEST);
-    let began = Instant::now();
-    while node.sequencer().feature_level_for_joining() != Some(LATEST) {
-        assert!(began.elapsed() < LONG, "the raise is proposed");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_async("the raise is proposed", async || node.sequencer().feature_level_for_joining() == Some(LATEST)).await;
     let refused = node.log.add_node(None, &old.address).await.unwrap_err();
     assert!(refused.to_string().contains("its build supports 0"), "{refused}");
     assert_eq!(level(&node), INITIAL, "the raise is not durable yet");

@@ -1,4 +1,6 @@
 //! Tests of leases, elections and leadership transfers on three real nodes.
+//!
+//! `sim/scenarios/latency.rs` asserts how long these take.
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -7,9 +9,6 @@ use super::*;
 use crate::leader::request::{EndTxn, InitProducerId, OffsetFetch};
 use crate::log::cluster::leader_transfer::{Transfer, TransferError};
 use crate::types::ProducerIdAndEpoch;
-
-/// A planned transfer, from the call until another node serves.
-const TRANSFER_WITHIN: Duration = Duration::from_millis(300);
 
 fn on(connection: u64) -> Arc<Caller> {
     Arc::new(Caller { connection: ConnectionId(connection), ..(*caller()).clone() })
@@ -66,27 +65,16 @@ async fn waiting_for_a_leader_returns_the_next_one_or_times_out() {
     let first = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|at| *at != first).collect();
     cluster.kill(first);
-    let is_led = || cluster.node(others[0]).log.is_led();
     // Its connections end at once; an election comes later.
-    tokio::time::timeout(LONG, async {
-        while is_led() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await
-    .expect("a killed leader is known to be gone");
+    let log = &cluster.node(others[0]).log;
+    let is_replaced = || log.status().leader.is_some_and(|leader| leader != first as u64 + 1);
+    until_async("the killed leader is known to be gone", async || !log.is_led() || is_replaced()).await;
     // On a busy machine the new leader may be gone again by now, and a killed leader's last heartbeat may still arrive.
-    let next = tokio::time::timeout(LONG, async {
-        loop {
-            cluster.node(others[0]).log.led(LONG).await;
-            let status = cluster.node(others[0]).log.status();
-            if status.leader.is_some_and(|leader| leader != first as u64 + 1) && !status.leader_gone {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    });
-    next.await.expect("somebody else is elected");
+    until_async("another node is elected", async || {
+        log.led(LONG).await;
+        is_replaced() && !log.status().leader_gone
+    })
+    .await;
     let next = cluster.leader().await;
     cluster.kill(next);
     let left = *others.iter().find(|at| **at != next).expect("one of two is left");
@@ -114,19 +102,15 @@ async fn waiting_for_a_leader_returns_the_next_one_or_times_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_planned_leadership_transfer_is_fast_and_aborts_no_transaction() {
+async fn a_planned_leadership_transfer_aborts_no_transaction() {
     let cluster = Cluster::new(31).await;
     let mut leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
     let mut pair = producer(cluster.node(leader), 1, "t").await;
-    // Once is enough: a busy machine must not decide.
-    let (mut best, mut round) = (Duration::MAX, 0u8);
-    while round < 6 || (best >= TRANSFER_WITHIN && round < 30) {
-        let started = Instant::now();
+    for round in 0..6u8 {
         let led = cluster.node(leader).log.transfer_leadership(None).await.expect("the others follow closely");
         assert_ne!(led, leader as u64 + 1);
         leader = cluster.leader().await;
-        best = best.min(started.elapsed());
         // Its last transaction ended under another leader, and it is not lost.
         let (node, connection) = (cluster.node(leader), 10 + u64::from(round));
         let staged = ask(node, connection, stage("t", pair, &[round])).await;
@@ -135,10 +119,8 @@ async fn a_planned_leadership_transfer_is_fast_and_aborts_no_transaction() {
             Response::Ended(next) => pair = next,
             other => panic!("{other:?}"),
         }
-        round += 1;
     }
-    assert!(best < TRANSFER_WITHIN, "{best:?}");
-    assert_eq!(cluster.node(leader).records(), (0..round).map(|round| vec![round]).collect::<Vec<_>>());
+    assert_eq!(cluster.node(leader).records(), (0..6u8).map(|round| vec![round]).collect::<Vec<_>>());
     cluster.agree(leader).await;
     cluster.stop().await;
 }
@@ -230,23 +212,15 @@ async fn an_end_txn_that_writes_no_entry_is_answered_only_after_a_quorum_confirm
     node.create_topic().await;
     let nobody = ProducerIdAndEpoch { producer_id: 77, epoch: 0 };
     let unknown = Response::Refused(Refusal::InvalidProducerIdMapping);
-    // Each question follows the answer to the one before, and so a heartbeat: the next one comes 80 ms later.
-    let (mut best, mut asked) = (Duration::MAX, 0);
-    while asked < 10 || (best >= Duration::from_millis(60) && asked < 50) {
-        let began = Instant::now();
+    for _ in 0..10 {
         assert_eq!(ask(node, 1, end("nobody", nobody, true)).await, unknown);
-        best = best.min(began.elapsed());
-        asked += 1;
     }
-    assert!(best < Duration::from_millis(60), "by a heartbeat of its own, not by the next one: {best:?}");
     // And with nobody to confirm it, it is not told, and nobody waits for ever.
     for at in (0..3).filter(|at| *at != leader) {
         cluster.kill(at);
     }
     let node = cluster.node(leader);
-    let (end, offsets) = (ask(node, 1, end("nobody", nobody, true)), ask(node, 1, fetch()));
-    let (end, offsets) =
-        tokio::time::timeout(Duration::from_secs(5), async { (end.await, offsets.await) }).await.unwrap();
+    let (end, offsets) = (ask(node, 1, end("nobody", nobody, true)).await, ask(node, 1, fetch()).await);
     assert_eq!(end, Response::Refused(Refusal::NotLeader));
     // Asked within the lease it may have been told; a moment later it is not.
     assert!(matches!(offsets, Response::Offsets(_) | Response::Refused(Refusal::NotLeader)), "{offsets:?}");
@@ -257,24 +231,17 @@ async fn an_end_txn_that_writes_no_entry_is_answered_only_after_a_quorum_confirm
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_go_on_soon_after_a_leader_died() {
+async fn writes_go_on_after_a_leader_died() {
     let mut cluster = Cluster::new(35).await;
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
-    let (mut times, limit) = (Vec::new(), Duration::from_secs(3));
-    // Once is enough: a busy machine must not decide.
-    while times.len() < 3 || (times.len() < 12 && times.iter().all(|time| *time >= limit)) {
-        let round = times.len() as u8;
+    for round in 0..3u8 {
         cluster.produce(&[round]).await;
         let dead = cluster.leader().await;
         cluster.kill(dead);
-        let died = Instant::now();
-        cluster.produce(&[round]).await;
-        times.push(died.elapsed());
+        assert_eq!(cluster.produce(&[round]).await, 2 * i64::from(round) + 1);
         cluster.restart(dead).await;
     }
-    times.sort_unstable();
-    assert!(times[0] < limit, "{times:?}");
     cluster.stop().await;
 }
 
@@ -286,16 +253,10 @@ async fn a_new_leader_limits_its_reconnect_rate_to_the_dead_leader() {
     cluster.kill(dead);
     cluster.leader().await;
     // Somebody who hangs up at once stands where it was.
-    let bound = async {
-        loop {
-            match tokio::net::TcpListener::bind(&cluster.addresses[dead]).await {
-                Ok(listener) => return listener,
-                Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-            }
-        }
-    };
-    let listener = tokio::time::timeout(LONG, bound).await.expect("the port is free");
-    let mut calls = 0;
+    let listener =
+        until_async("the port is free", async || tokio::net::TcpListener::bind(&cluster.addresses[dead]).await).await;
+    drop(tokio::time::timeout(LONG, listener.accept()).await.expect("the leader reconnects"));
+    let (mut calls, began) = (1, Instant::now());
     let counted = async {
         loop {
             drop(listener.accept().await);
@@ -304,7 +265,8 @@ async fn a_new_leader_limits_its_reconnect_rate_to_the_dead_leader() {
     };
     assert!(tokio::time::timeout(Duration::from_secs(3), counted).await.is_err());
     // Heartbeats every 80 ms, and replication with growing pauses.
-    assert!((1..=150).contains(&calls), "{calls} connections in 3 s");
+    let seconds = began.elapsed().as_secs();
+    assert!(calls <= 50 * seconds, "{calls} connections in {seconds} s");
     assert_eq!(cluster.produce(b"on").await, 0);
     cluster.stop().await;
 }

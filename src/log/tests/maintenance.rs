@@ -34,7 +34,7 @@ impl Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_in_maintenance_gives_leadership_away_and_does_not_take_it() {
-    let (mut cluster, began) = (Cluster::new(61).await, Instant::now());
+    let mut cluster = Cluster::new(61).await;
     let old = cluster.leader().await;
     let id = old as u64 + 1;
     cluster.node(old).create_topic().await;
@@ -71,9 +71,8 @@ async fn a_node_in_maintenance_gives_leadership_away_and_does_not_take_it() {
     assert_eq!(cluster.maintain(old, old, false).await, Ok(Changed::Available(id)));
     assert_eq!(cluster.node(next).log.maintenance(), None);
     cluster.until("it is level", |cluster| cluster.node(old).next_offset() == 1).await;
-    while cluster.node(next).log.transfer_leadership(Some(id)).await != Ok(id) {
-        assert!(began.elapsed() < 3 * LONG, "it may lead again");
-    }
+    until_async("it may lead again", async || cluster.node(next).log.transfer_leadership(Some(id)).await == Ok(id))
+        .await;
     cluster.led_by(&[old]).await;
     cluster.agree(old).await;
     cluster.stop().await;

@@ -23,12 +23,7 @@ impl Cluster {
     }
 
     pub(super) async fn until(&self, what: &str, mut is: impl FnMut(&Self) -> bool) {
-        let reached = async {
-            while !is(self) {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(LONG, reached).await.unwrap_or_else(|_| panic!("{what} in time"));
+        until_async(what, async || is(self)).await;
     }
 
     /// Has a node removed by way of another, which is asked again where an election is on.

@@ -42,12 +42,7 @@ impl Cluster {
     /// Ends a node, and waits until its address is free: nobody answers there any more.
     async fn gone(&mut self, at: usize) {
         self.kill(at);
-        let free = async {
-            while TcpListener::bind(&self.addresses[at]).is_err() {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(LONG, free).await.expect("the port is free again");
+        until_async("the port is free", async || TcpListener::bind(&self.addresses[at]).is_ok()).await;
     }
 
     /// Starts node `at + 1` on a disk, under a listener's address and other Kafka addresses; nobody else is told.

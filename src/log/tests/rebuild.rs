@@ -68,11 +68,8 @@ async fn a_cluster_rebuilt_from_one_node_keeps_its_data_refuses_old_members_and_
         for at in [1, 2] {
             cluster.disks[at] = FaultyDisk::new(610 + at as u64);
             start_node(&mut cluster, at).await;
-            let began = Instant::now();
-            while let Err(error) = cluster.node(0).log.add_node(None, &cluster.addresses[at]).await {
-                assert!(began.elapsed() < LONG, "{error}");
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            until_async("the node is added", async || cluster.node(0).log.add_node(None, &cluster.addresses[at]).await)
+                .await;
         }
         let voters = |node: &TestNode| node.log.status().members.iter().filter(|member| member.voter).count();
         cluster.until("three vote", |cluster| cluster.nodes.iter().flatten().all(|node| voters(node) == 3)).await;

@@ -1,6 +1,6 @@
 //! Tests send order on a full disk, and at the limit of aborted transactions.
 
-use super::space::{leave_free, until};
+use super::space::leave_free;
 use super::*;
 use crate::config::limits::ABORTED_ROWS_MAX;
 use crate::leader::request::{EndTxn, InitProducerId};
@@ -51,7 +51,7 @@ async fn a_full_disk_admits_the_end_of_a_transaction_that_holds_consumers_back()
         let mut rig = Rig::start(&faulty).await;
         assert!(rig.send(PARTITION).await);
         leave_free(&faulty, segment_options().free_bytes_min - 1);
-        until("the disk is full", async || rig.node.log.disk_status().is_full).await;
+        until_async("the disk is full", async || rig.node.log.disk_status().is_full).await;
         assert_eq!(rig.node.ask(produce(b"more")).await, Some(Response::Refused(Refusal::StorageError)));
         rig.end(commit).await;
         let stable = rig.node.segments.stable(PARTITION, rig.node.segments.visible().unwrap(), false).unwrap();
@@ -72,7 +72,7 @@ async fn a_partition_with_too_many_aborts_has_commit_order_until_they_are_delete
     rig.end(true).await;
     rig.node.ask(Request::DeleteRecords(vec![Trim { of: PARTITION, to: Offset(rig.node.next_offset()) }])).await;
     let is_pruned = async || rig.node.log.checkpoint().await.is_ok() && rig.node.segments.aborted_rows() == 0;
-    until("a checkpoint removes the rows", is_pruned).await;
+    until_async("a checkpoint removes the rows", is_pruned).await;
     assert!(rig.send(PARTITION).await);
     rig.node.log.shutdown().await;
 }

@@ -4,20 +4,12 @@ use super::cluster::Cluster;
 use super::*;
 use crate::state::command::{ConfigChange, ConfigResource};
 
-pub(super) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so().await {
-        assert!(began.elapsed() < LONG, "{what} in time");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
 /// Starts a node with one record. Its retention interval is five minutes.
 async fn node_with_a_record(faulty: &FaultyDisk, leader: LeaderSettings) -> TestNode {
     let node = start_with(&disk(faulty), LogOptions { leader, ..options() }).await;
     node.create_topic().await;
     node.produce(b"old").await;
-    until("it is in a segment", async || !node.segments.facts(&[PARTITION])[0].segments.is_empty()).await;
+    until_async("it is in a segment", async || !node.segments.facts(&[PARTITION])[0].segments.is_empty()).await;
     node
 }
 
@@ -41,7 +33,7 @@ async fn retention_runs_at_once_when_its_setting_is_shortened() {
         } else {
             node.log.change_settings(LeaderSettings { log_retention_bytes: 0, ..settings() }, 1 << 20);
         }
-        until("the record is deleted", async || is_trimmed(&node)).await;
+        until_async("the record is deleted", async || is_trimmed(&node)).await;
         node.log.shutdown().await;
     }
 }
@@ -52,7 +44,7 @@ async fn retention_runs_at_once_when_the_disk_is_full() {
     let node = node_with_a_record(&faulty, LeaderSettings { log_retention_bytes: 0, ..settings() }).await;
     assert!(!is_trimmed(&node));
     leave_free(&faulty, FREE_BYTES_MIN);
-    until("the record is deleted", async || is_trimmed(&node)).await;
+    until_async("the record is deleted", async || is_trimmed(&node)).await;
     node.log.shutdown().await;
 }
 
@@ -63,13 +55,13 @@ async fn a_disk_is_reported_full_after_a_refused_write_even_above_its_minimum_fr
     node.create_topic().await;
     let minimum = segment_options().free_bytes_min;
     leave_free(&faulty, minimum + 1_000_000);
-    until("the free space is measured", async || node.segments.room_bytes() <= 1_000_000).await;
+    until_async("the free space is measured", async || node.segments.room_bytes() <= 1_000_000).await;
     assert!(!node.log.disk_status().is_full);
     assert_eq!(node.ask(produce(&vec![0; 900_000])).await, Some(Response::Refused(Refusal::StorageError)));
     let status = node.log.disk_status();
     assert!(status.is_full && status.free_bytes > Some(minimum) && status.min_free_bytes == minimum, "{status:?}");
     faulty.set_capacity(u64::MAX);
-    until("it has space again", async || !node.log.disk_status().is_full).await;
+    until_async("it has space again", async || !node.log.disk_status().is_full).await;
     node.log.shutdown().await;
 }
 
@@ -84,6 +76,6 @@ async fn a_health_probe_finds_one_members_full_disk_and_another_member_down() {
         let (reached, _) = cluster.node(0).log.probe(|_| true, LONG).await;
         reached.into_iter().map(|(id, disk)| (id, disk.map(|disk| disk.is_full))).collect::<Vec<_>>()
     };
-    until("node 1 knows both", async || full().await == [(1, Some(false)), (2, Some(true))]).await;
+    until_async("node 1 knows both", async || full().await == [(1, Some(false)), (2, Some(true))]).await;
     cluster.stop().await;
 }

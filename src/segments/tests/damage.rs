@@ -7,6 +7,7 @@ use super::time::{CODECS, timed};
 use super::*;
 use crate::disk::File;
 use crate::segments::format::walk::{Rules, Source, Walk};
+use crate::testing::until;
 
 pub(super) const OF: TopicPartition = TopicPartition { topic: TopicId([1; 16]), partition: 0 };
 pub(super) const LOG: &str = "/segments/topic-0/00000000000000000000.log";
@@ -43,14 +44,6 @@ impl World {
         self.segments.set_scrub_rate(1 << 40);
         until("the scrub has read everything", || passes() >= goal);
         self.segments.set_scrub_rate(0);
-    }
-}
-
-pub(super) fn until(what: &str, mut is: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is() {
-        assert!(began.elapsed() < Duration::from_secs(60), "{what}");
-        std::thread::sleep(Duration::from_millis(2));
     }
 }
 

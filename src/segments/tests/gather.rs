@@ -1,7 +1,7 @@
 //! Tests writes to many partitions: what they cost, and that no batch stays unwritten.
 
-use super::damage::until;
 use super::*;
+use crate::testing::until;
 
 const PARTITIONS: i32 = 100;
 

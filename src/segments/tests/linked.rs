@@ -138,7 +138,7 @@ fn batches_linked_from_the_wal_are_written_once_and_survive_wal_purge_and_reuse(
     assert_eq!(node.links().len(), 3);
     assert!(node.own_bytes() < 12 * 300, "only headers and small batches");
     // Enough small entries to roll twice, into any spare file.
-    super::damage::until("the purged files are gone", || {
+    crate::testing::until("the purged files are gone", || {
         node.world.disk.open(Path::new("/log/0000000000000002.wal"), false).is_err()
     });
     for number in 0..12 {

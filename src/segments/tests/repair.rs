@@ -3,9 +3,10 @@
 use std::io;
 use std::path::PathBuf;
 
-use super::damage::{BATCH_BYTES, BATCHES, LOG, OF, from_files, replica, timed_replica, until};
+use super::damage::{BATCH_BYTES, BATCHES, LOG, OF, from_files, replica, timed_replica};
 use super::transfer::install;
 use super::*;
+use crate::testing::until;
 use crate::types::records::sample::batch;
 
 /// Other replicas that are called directly.

@@ -1,18 +1,8 @@
 //! Tests a full disk, a full queue and a failing disk.
 
-use std::time::{Duration, Instant};
-
 use super::*;
 use crate::config::limits::FREE_BYTES_MIN;
-
-/// Waits for something that another thread does, which has no event to wait for.
-fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let until = Instant::now() + Duration::from_secs(20);
-    while !condition() {
-        assert!(Instant::now() < until, "never: {what}");
-        std::thread::yield_now();
-    }
-}
+use crate::testing::{PATIENCE, until};
 
 #[test]
 fn segment_writes_lose_nothing_on_a_full_disk_and_resume_when_space_returns() {
@@ -22,14 +12,12 @@ fn segment_writes_lose_nothing_on_a_full_disk_and_resume_when_space_returns() {
     world.flush();
     world.disk.set_capacity(1_000);
     (1..9).for_each(|n| world.append(partition(1, 0), opaque(1, 700, n)));
-    eventually("is_full", || world.segments.is_full());
+    until("the disk is full", || world.segments.is_full());
     world.assert_reads_as_expected();
     assert_eq!(world.segments.failure(), None);
     world.disk.set_capacity(u64::MAX);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime
-        .block_on(async { tokio::time::timeout(Duration::from_secs(20), world.segments.until_room()).await })
-        .unwrap();
+    runtime.block_on(async { tokio::time::timeout(PATIENCE, world.segments.until_room()).await }).unwrap();
     world.flush();
     assert!(!world.segments.is_full());
     world.assert_reads_as_expected();
@@ -59,11 +47,11 @@ fn the_free_space_estimate_charges_recent_appends_for_both_the_wal_and_segments(
     world.flush();
     let used = u64::MAX - world.disk.free_bytes(Path::new(DIR)).unwrap();
     world.disk.set_capacity(used + FREE_BYTES_MIN + ROOM);
-    eventually("the disk is looked at", || world.segments.room_bytes() == ROOM);
+    until("the disk is looked at", || world.segments.room_bytes() == ROOM);
     (0..3).for_each(|n| world.append(partition(1, 0), opaque(1, 200_000, n)));
     assert!(world.segments.is_out_of_space(), "1,200,000 bytes and more");
     // There is no log in this test.
-    eventually("the disk is looked at again", || (300_000..400_000).contains(&world.segments.room_bytes()));
+    until("the disk is looked at again", || (300_000..400_000).contains(&world.segments.room_bytes()));
     assert!(!world.segments.is_out_of_space());
 }
 
@@ -78,7 +66,7 @@ fn segments_report_full_while_unwritten_bytes_exceed_their_limit() {
     world.disk.set_capacity(u64::MAX);
     world.flush();
     // The writer may have looked at the disk last while it was full.
-    eventually("all is written, and the space is seen", || !world.segments.is_full());
+    until("all is written, and the space is seen", || !world.segments.is_full());
 }
 
 #[test]
@@ -104,7 +92,7 @@ fn closing_segments_on_a_full_disk_does_not_hang_or_lose_records() {
     world.create(1, "topic", 1);
     world.disk.set_capacity(0);
     world.append(partition(1, 0), opaque(1, 100, 0));
-    eventually("is_full", || world.segments.is_full());
+    until("the disk is full", || world.segments.is_full());
     world.segments.close();
     assert!(world.checkpoint().is_err(), "a checkpoint after the end is answered");
     let survivor = world.disk.crash();

@@ -308,11 +308,7 @@ fn a_spilled_transaction_reserves_disk_space_for_its_commit() {
     pair.spilling.flush();
     let (segments, free) = (&pair.spilling.segments, crate::config::limits::FREE_BYTES_MIN + 10_000);
     pair.spilling.disk.set_capacity(pair.used_bytes() + free);
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(20);
-    while !segments.is_out_of_space() {
-        assert!(std::time::Instant::now() < until, "the stage needs more than the 10,000 bytes that are left");
-        std::thread::sleep(std::time::Duration::from_millis(10));
-    }
+    crate::testing::until("the stage needs more than the 10,000 bytes that are left", || segments.is_out_of_space());
     assert!(segments.has_room_to_end_stage());
     pair.commit();
     pair.spilling.flush();

@@ -7,6 +7,7 @@ mod duplicates;
 mod epochs;
 mod fused;
 mod groups;
+mod latency;
 mod outbox;
 mod requests;
 mod terms;

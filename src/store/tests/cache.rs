@@ -56,7 +56,7 @@ impl Rig {
 
     /// Returns the sorted numbers of the blocks that were downloaded, once all downloads have ended.
     fn downloads(&self) -> Vec<u64> {
-        wait_until(|| self.runtime.as_ref().unwrap().metrics().num_alive_tasks() == 0);
+        until("all tasks have ended", || self.runtime.as_ref().unwrap().metrics().num_alive_tasks() == 0);
         let mut numbers: Vec<u64> =
             self.faulty.requested(Operation::Get, "").iter().map(|key| key[2..].parse().unwrap()).collect();
         numbers.sort();
@@ -138,7 +138,7 @@ fn concurrent_readers_finish_without_exceeding_the_block_cache_size() {
         thread::scope(|scope| {
             let read = |first: u64| scope.spawn(move || rig.read(first * BLOCK_BYTES..(first + 30) * BLOCK_BYTES));
             let readers: Vec<_> = (0..16).map(|reader| read(reader * 9)).collect();
-            wait_until(|| {
+            until("all readers have finished", || {
                 assert!(rig.cache.bytes() <= cache_blocks * BLOCK_BYTES);
                 readers.iter().all(|reader| reader.is_finished())
             });
@@ -156,13 +156,13 @@ fn readers_of_one_block_share_a_download_and_excess_readers_fail_at_once() {
     rig.faulty.add(Operation::Get, "", Fault::Hold);
     thread::scope(|scope| {
         let readers: Vec<_> = (0..70).map(|_| scope.spawn(|| rig.read_block(7))).collect();
-        wait_until(|| readers.iter().filter(|reader| reader.is_finished()).count() >= 6);
+        until("six readers are refused", || readers.iter().filter(|reader| reader.is_finished()).count() >= 6);
         rig.read_block(1).expect("a cached block needs no waiting");
         // These readers are refused too, but their downloads are queued, up to a bound.
         let errors: Vec<_> = (10..BLOCKS).map(|number| rig.read_block(number).unwrap_err().to_string()).collect();
         assert_eq!(errors.iter().filter(|error| error.contains("too many reads")).count(), 127);
         assert!(errors[127].contains("too many downloads"));
-        wait_until(|| rig.faulty.held() >= 16);
+        until("16 downloads are held", || rig.faulty.held() >= 16);
         assert_eq!(rig.faulty.held(), 16);
         rig.faulty.heal();
         assert_eq!(readers.into_iter().filter_map(|reader| reader.join().unwrap().ok()).count(), 64);
@@ -178,7 +178,7 @@ fn a_failed_download_is_remembered_for_a_moment_and_then_tried_again() {
         let (file, started) = (rig.file(0..100), Instant::now());
         let error = file.read_at(&mut [0; 9], 0).unwrap_err();
         assert!(error.kind() == ErrorKind::Other && error.to_string().contains("memory://store/b/000000"), "{error}");
-        wait_until(|| file.read_at(&mut [0; 9], 0).is_ok());
+        until("the read succeeds", || file.read_at(&mut [0; 9], 0).is_ok());
         assert!(started.elapsed() >= Duration::from_secs(1));
         assert_eq!(rig.downloads(), [0, 0]);
     }
@@ -233,7 +233,7 @@ fn block_cache_reads_fail_promptly_when_the_runtime_shuts_down() {
     rig.faulty.add(Operation::Get, "", Fault::Hold);
     thread::scope(|scope| {
         let reader = scope.spawn(|| rig.read_block(0));
-        wait_until(|| rig.faulty.held() == 1);
+        until("the download is held", || rig.faulty.held() == 1);
         let started = Instant::now();
         drop(runtime);
         assert!(reader.join().unwrap().is_err() && rig.read_block(1).is_err());

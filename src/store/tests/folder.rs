@@ -62,7 +62,7 @@ async fn a_folder_store_removes_stale_temporary_files_only_under_the_prefix_it_w
     assert_eq!(keys(&store, "").await, ["ours/log/object"]);
 
     store.below("ours").put("members/1", content(1)).await.unwrap();
-    wait_until(|| !dir.path().join("ours/data").exists());
+    until("the folder is removed", || !dir.path().join("ours/data").exists());
     assert!(kept.iter().all(|path| path.exists()));
 }
 

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use super::*;
+use crate::testing::until;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 
@@ -41,16 +42,6 @@ fn url(url: impl ToString) -> StoreOptions {
 fn s3_options(location: &str, endpoint: &str) -> StoreOptions {
     let credentials = Credentials::Keys { id: "katomic-test".into(), secret: "katomic-test-secret".into() };
     StoreOptions { endpoint: Some(endpoint.to_owned()), credentials, ..url(location) }
-}
-
-/// Blocks until `condition` holds.
-#[track_caller]
-fn wait_until(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition never held");
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 /// Returns the message of a `Failed`.

@@ -252,7 +252,7 @@ fn closing_the_wal_from_an_append_callback_does_not_deadlock() {
     wal.append(vec![frame(0)], Box::new(done));
     drop(wal);
     begin.0.send(()).unwrap();
-    closed.1.recv_timeout(std::time::Duration::from_secs(20)).expect("it does not wait for itself").unwrap();
+    closed.1.recv_timeout(crate::testing::PATIENCE).expect("it does not wait for itself").unwrap();
 }
 
 #[test]

@@ -143,11 +143,10 @@ impl Rig {
         self.cluster.disks.push(FaultyDisk::new(800 + at as u64));
         let node = self.cluster.open(at, Some(listener)).await.unwrap();
         self.cluster.nodes.push(Some(node));
-        let began = Instant::now();
-        while let Err(error) = self.leader().await.log.add_node(None, &self.cluster.addresses[at]).await {
-            assert!(began.elapsed() < LONG, "{error}");
-            tokio::time::sleep(ROUND).await;
-        }
+        until_async("the node is added", async || {
+            self.leader().await.log.add_node(None, &self.cluster.addresses[at]).await
+        })
+        .await;
         at
     }
 
@@ -157,11 +156,8 @@ impl Rig {
 
     /// Moves the leadership, and waits until the new leader has begun a tenure.
     async fn change_leader(&self) {
-        let (old, began) = (self.tenure().await, Instant::now());
-        while let Err(error) = self.leader().await.log.transfer_leadership(None).await {
-            assert!(began.elapsed() < LONG, "{error}");
-            tokio::time::sleep(ROUND).await;
-        }
+        let old = self.tenure().await;
+        until_async("the leadership moves", async || self.leader().await.log.transfer_leadership(None).await).await;
         self.until("a new tenure begins", |rig| rig.archive().tenure() > Some(old)).await;
     }
 

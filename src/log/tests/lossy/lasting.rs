@@ -1,7 +1,7 @@
 //! Writes go on during faults that leave a connected majority.
 
 use super::relay::Net;
-use super::rig::{Rig, until};
+use super::rig::Rig;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -24,7 +24,7 @@ async fn three_connected_nodes_of_five_elect_while_the_old_leader_reaches_one_of
     rig.kill(dead);
     rig.link(old, one, Net::hold);
     rig.link(old, other, Net::hold);
-    until("another leader", || rig.serving().is_some_and(|leader| leader != old)).await;
+    until_async("another leader", async || rig.serving().is_some_and(|leader| leader != old)).await;
     assert_eq!(rig.produce(b"a").await, 0);
 }
 
@@ -48,8 +48,8 @@ async fn heartbeats_are_answered_while_a_sync_is_under_way() {
     let log = &rig.node(leader).log;
     let mut answer = log.submit(caller(), produce(b"a"));
     tokio::time::sleep(Duration::from_secs(2)).await;
-    until("a lease, long after the last sync", || log.leased().is_some()).await;
+    until_async("a lease, long after the last sync", async || log.leased().is_some()).await;
     assert!(!is_ack(&answer.try_recv().ok()), "a heartbeat acknowledges no entry");
     rig.gates.iter().for_each(GateDisk::open);
-    until("the write is committed", || rig.node(leader).next_offset() == 1).await;
+    until_async("the write is committed", async || rig.node(leader).next_offset() == 1).await;
 }

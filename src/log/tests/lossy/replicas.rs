@@ -1,7 +1,7 @@
 //! Nodes that lost or changed what they acknowledged, and nodes with wrong clocks.
 
 use super::relay::Net;
-use super::rig::{Rig, until};
+use super::rig::Rig;
 use super::*;
 
 /// Long enough for an election that must not happen.
@@ -12,7 +12,7 @@ async fn until_witnessed(rig: &Rig, node: usize, witness: usize) {
     let applied = rig.node(rig.leader().await).log.node.replica.log_hash().mark().map(|mark| mark.id);
     let (id, check) =
         (rig.node(node).log.node.peers.identity().node_id, rig.node(witness).log.node.peers.cross_check());
-    until("the witness has the node's report", || check.synced_by(id) >= applied).await;
+    until_async("the witness has the node's report", async || check.synced_by(id) >= applied).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +47,7 @@ async fn a_node_that_lost_entries_does_not_elect_one_that_never_had_them() {
     rig.disks[reverted] = copy;
     rig.start(reverted).await;
     let is_known = |at: usize| rig.node(at).log.replica_problems() == ["replica_lost_entries"];
-    until("both know of the loss", || is_known(reverted) && is_known(lagging)).await;
+    until_async("both know of the loss", async || is_known(reverted) && is_known(lagging)).await;
     tokio::time::sleep(ELECTION).await;
     assert_eq!(rig.serving(), None);
     rig.net.heal();
@@ -110,7 +110,7 @@ async fn a_node_whose_log_differs_from_the_majority_stops_and_keeps_its_records(
         assert!(error.contains("differs from that of a majority"), "{error}");
         assert_eq!(rig.node(2).records(), vec![b"old"; before]);
         let knows = |at: usize| rig.node(at).log.replica_problems().contains(&"replicas_differ");
-        until("the others report it", || knows(0) && knows(1)).await;
+        until_async("the others report it", async || knows(0) && knows(1)).await;
         assert_eq!(rig.produce(b"new").await, after, "the majority goes on");
     }
 }
@@ -127,7 +127,7 @@ async fn a_leader_whose_clock_is_days_off_decides_by_the_other_voters_time() {
         let entry_ms = || rig.node(leader).log.node.replica.log_hash().time_ms();
         assert!(entry_ms().abs_diff(clock::now().wall_ms) < 60_000);
         let reports = |node: &TestNode| node.log.replica_problems() == ["clock_skew"];
-        until("every node reports it", || rig.nodes.iter().flatten().all(reports)).await;
+        until_async("every node reports it", async || rig.nodes.iter().flatten().all(reports)).await;
         rig.produce(b"later").await;
         assert!(entry_ms().abs_diff(clock::now().wall_ms) < 60_000);
         wrong.store(0, Ordering::Relaxed);

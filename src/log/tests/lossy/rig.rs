@@ -5,9 +5,7 @@ use std::sync::atomic::AtomicI64;
 use super::super::cluster::node_options;
 use super::relay::{Door, Net};
 use super::*;
-
-/// Long enough for an election with syncs of 2 s on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::testing::PATIENCE;
 
 pub(super) struct Rig {
     pub net: Arc<Net>,
@@ -15,15 +13,6 @@ pub(super) struct Rig {
     pub gates: Vec<GateDisk>,
     pub nodes: Vec<Option<TestNode>>,
     addresses: Vec<String>,
-}
-
-/// Waits until `is_so`.
-pub(super) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "not in time: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 impl Rig {
@@ -86,13 +75,7 @@ impl Rig {
     }
 
     pub async fn leader(&self) -> usize {
-        let mut leader = None;
-        until("a leader", || {
-            leader = self.serving();
-            leader.is_some()
-        })
-        .await;
-        leader.unwrap()
+        until_async("a leader serves", async || self.serving()).await
     }
 
     /// Returns the leader, then the other nodes.
@@ -129,7 +112,7 @@ impl Rig {
                 && node.next_offset() == self.node(0).next_offset()
                 && node.next_offset() >= 0
         };
-        until("all replicas are verified", || self.nodes.iter().flatten().all(is_well)).await;
+        until_async("all replicas are verified", async || self.nodes.iter().flatten().all(is_well)).await;
         self.nodes.iter().flatten().for_each(|node| assert_eq!(node.records(), self.node(0).records()));
     }
 }
