@@ -18,6 +18,7 @@ LINES = [
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
     stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),
+    stage("registry-limits", f"{WIRE} --test-threads=1 registry::limits", marks=[mark.extended, mark.alone]),
     stage("link-expiry", f"{WIRE} link::slow", marks=[FULL]),
     stage("audit-200000", f"AUDIT_SEGMENTS={{n}} {WIRE} an_audit_of", marks=[FULL, RELEASE], n=(200_000, 4000)),
     stage("walk-real-100", "scripts/sim.sh --walk-real {seeds}", marks=[FULL], seeds=(100, 1)),

@@ -1,4 +1,4 @@
-//! Cases from public bug reports that no other file covers. Ids such as TX12 refer to `compat-tests/cases-log.md`.
+//! Cases from public bug reports that no other file covers. `compat-tests/cases-log.md` lists the reports.
 
 use bytes::Bytes;
 use kafka_protocol::messages as m;
@@ -25,7 +25,7 @@ fn listed(client: &mut Client, topic: &m::TopicName, timestamp: i64) -> (i16, i6
     (part.error_code, part.timestamp, part.offset)
 }
 
-/// TX12: every end offset in a response respects the isolation level. TX13: only `read_committed` gets the list of
+/// Every end offset in a response respects the isolation level. Only `read_committed` gets the list of
 /// aborted transactions. Katomic's list is empty; Kafka's is in the order in which they ended.
 #[test]
 fn open_and_aborted_transactions_are_invisible_to_read_committed() {
@@ -63,7 +63,7 @@ fn open_and_aborted_transactions_are_invisible_to_read_committed() {
     }
 }
 
-/// TX14: deleting a topic must not block a transaction that writes to it.
+/// Deleting a topic must not block a transaction that writes to it.
 #[test]
 fn a_transaction_whose_topic_is_deleted_ends_atomically_and_its_producer_can_continue() {
     let broker = Broker::start();
@@ -95,7 +95,7 @@ fn a_transaction_whose_topic_is_deleted_ends_atomically_and_its_producer_can_con
     });
 }
 
-/// ID07: clients match responses to requests by their order.
+/// Clients match responses to requests by their order.
 #[test]
 fn responses_keep_request_order_behind_any_waiting_request() {
     let broker = Broker::start();
@@ -126,7 +126,7 @@ fn responses_keep_request_order_behind_any_waiting_request() {
     }
 }
 
-/// RE06: the Java producer splits a batch only on MESSAGE_TOO_LARGE.
+/// The Java producer splits a batch only on MESSAGE_TOO_LARGE.
 #[test]
 fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_later_transaction() {
     let broker = Broker::start();
@@ -152,7 +152,7 @@ fn an_oversized_batch_gets_message_too_large_and_blocks_no_other_partition_or_la
     until("it is committed", || read_all(&mut client, &topic, 0).len() == 2);
 }
 
-/// RE02: the broker recompresses a batch only if the topic requires it, and the result is readable.
+/// The broker recompresses a batch only if the topic requires it, and the result is readable.
 #[test]
 fn batches_are_stored_in_the_topics_compression_type() {
     let broker = Broker::start();
@@ -174,7 +174,7 @@ fn batches_are_stored_in_the_topics_compression_type() {
     }
 }
 
-/// FE07: a consumer that gets OFFSET_OUT_OF_RANGE for its saved end offset reads everything again.
+/// A consumer that gets OFFSET_OUT_OF_RANGE for its saved end offset reads everything again.
 #[test]
 fn a_restarting_node_never_reports_a_lower_end_offset() {
     const END: i64 = 2_000;
@@ -215,7 +215,7 @@ fn a_restarting_node_never_reports_a_lower_end_offset() {
     });
 }
 
-/// FE04: clients may request more data than fits in memory, and read it arbitrarily slowly.
+/// Clients may request more data than fits in memory, and read it arbitrarily slowly.
 #[test]
 fn consumers_that_do_not_read_their_fetch_responses_take_bounded_memory() {
     const PARTITIONS: i32 = 64;
@@ -247,7 +247,7 @@ fn consumers_that_do_not_read_their_fetch_responses_take_bounded_memory() {
     drop(readers);
 }
 
-/// DU08: deleting a topic releases its files and file descriptors.
+/// Deleting a topic releases its files and file descriptors.
 #[test]
 fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
     const PARTITIONS: i32 = 20;
@@ -290,7 +290,7 @@ fn creating_and_deleting_topics_leaks_no_files_or_descriptors() {
     assert_eq!(read_all(&mut broker.connect(), &kept, 0).len(), 1);
 }
 
-/// AD02: tools describe many resources in one request, and each resource gets its own result.
+/// Tools describe many resources in one request, and each resource gets its own result.
 #[test]
 fn describe_configs_reports_errors_per_resource() {
     let broker = Broker::start();
@@ -321,7 +321,7 @@ fn describe_configs_reports_errors_per_resource() {
         let told = (result.error_code, result.configs.is_empty());
         assert_eq!(told, (code, code != 0), "{kind} {name}: {:?}", result.error_message);
         if kind == BROKER && code == 0 {
-            // TX19: Flink's default timeout of an hour exceeds this limit, so its users look it up by name.
+            // Flink's default timeout of an hour exceeds this limit, so its users look it up by name.
             let limit =
                 result.configs.iter().find(|of| &*of.name == "transaction.max.timeout.ms").expect("Kafka's name");
             assert_eq!(limit.value.as_deref(), Some("900000"));

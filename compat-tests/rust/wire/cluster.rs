@@ -136,7 +136,7 @@ fn served_beside(cluster: &Cluster, leader: usize) {
     assert_eq!(fetch(&mut at_leader, &topic, 7, &rack).unwrap().error_code, 1);
 }
 
-/// During a leader change, every response is either correct or a retriable error (GR13 in `compat-tests/cases-log.md`).
+/// During a leader change, every response is either correct or a retriable error.
 #[test]
 fn during_failover_offset_requests_get_correct_offsets_or_retriable_errors() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };

@@ -56,8 +56,7 @@ fn compacted(broker: &Broker, configs: &[(&str, &str)]) -> m::TopicName {
     broker.topic_with(1, &[&first[..], configs].concat())
 }
 
-/// Connect, Streams and Debezium all write to compacted topics with idempotent producers (ID06 in
-/// `compat-tests/cases-log.md`).
+/// Connect, Streams and Debezium all write to compacted topics with idempotent producers.
 #[test]
 fn an_idempotent_retry_gets_its_original_offset_after_its_batch_was_compacted_away() {
     let broker = Broker::start_with(&["log.cleaner.backoff.ms=50"]);

@@ -241,6 +241,7 @@ fn the_leader_lists_all_groups_and_a_deletion_survives_failover() {
         }
         let all = [kept.clone(), gone.clone()].into_iter().collect::<std::collections::BTreeSet<_>>();
         assert_eq!(list(&mut client), (0, all.into_iter().collect()));
+        cluster.await_applied();
         for follower in (1..=3).filter(|node| *node != leader) {
             let mut other = cluster.connect(follower).expect("it serves");
             assert_eq!(list(&mut other), (0, vec![]), "clients join the answers of all brokers");

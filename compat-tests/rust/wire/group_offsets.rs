@@ -94,7 +94,7 @@ fn offset_fetch_returns_no_error_for_uncommitted_partitions_in_any_version() {
     assert_eq!(fetch(&mut client, &m::GroupId(fresh("x")), None, 9), (0, vec![]));
 }
 
-/// The schema allows null metadata, but sarama's decoder has failed on it (CO08 in `compat-tests/cases-log.md`).
+/// The schema allows null metadata, but sarama's decoder has failed on it.
 #[test]
 fn offset_metadata_is_never_null_in_any_version() {
     use m::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics};
@@ -170,7 +170,7 @@ fn a_coordinator_is_found_for_any_group() {
             assert_eq!(find(fresh("id"), 9, version), 42, "v{version}");
         }
     }
-    // From v4, one request can name many keys, and each gets its own result (CO09 in `compat-tests/cases-log.md`).
+    // From v4, one request can name many keys, and each gets its own result.
     for (version, key_type, code) in [(4, 0, 0), (4, 1, 0), (6, 0, 0), (6, 1, 0), (6, 9, 42)] {
         let keys: Vec<StrBytes> = (0..20).map(|_| fresh("key")).collect();
         let request = m::FindCoordinatorRequest::default().with_key_type(key_type).with_coordinator_keys(keys.clone());

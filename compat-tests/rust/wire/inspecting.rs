@@ -265,6 +265,7 @@ fn told_beside(cluster: &Cluster, leader: usize) {
     let writer = Writer { id: pair.producer_id.0, epoch: pair.producer_epoch, transactional: false };
     let parts = vec![(0, batch(writer, 0, &["a"]))];
     assert_eq!(producing::produce(&mut client, &topic, parts, 11)[0].error_code, 0);
+    cluster.await_applied();
     for node in 1..=3 {
         let mut client = cluster.connect(node).expect("it serves");
         let listed = states(&list(&mut client, &m::ListTransactionsRequest::default(), 2), &[&id]).len();

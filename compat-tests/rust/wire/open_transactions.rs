@@ -81,9 +81,10 @@ fn sigterm_of_a_single_node_aborts_none_of_100_open_transactions() {
 fn sigterm_of_the_leader_of_three_aborts_none_of_100_open_transactions() {
     for staging in ["katomic.txn.staging=auto", "katomic.txn.staging=memory"] {
         let Some(mut cluster) = Cluster::start(&[staging]) else { return };
-        let topic = cluster.topic_by(cluster.await_leader());
-        let (leader, producers) =
-            cluster.while_led(|leader| (leader, open_100(|| cluster.connect(leader).unwrap(), &topic)));
+        let (leader, producers, topic) = cluster.while_led(|leader| {
+            let topic = cluster.topic_by(leader);
+            (leader, open_100(|| cluster.connect(leader).unwrap(), &topic), topic)
+        });
         cluster.terminate(leader);
         let next = cluster.await_leader();
         commit_100(producers, || cluster.connect(next).unwrap(), &topic);

@@ -33,11 +33,14 @@ fn number(name: &str, otherwise: u64) -> u64 {
     std::env::var(name).map_or(otherwise, |text| text.parse().unwrap())
 }
 
-fn fails(seed: u64, skipped: u64) -> bool {
-    std::panic::catch_unwind(|| {
+/// Plays a walk, and returns its panic message if it fails.
+fn failure_of(seed: u64, skipped: u64) -> Option<String> {
+    let panic = std::panic::catch_unwind(|| {
         walk::play(&mut site::Site::with_registry().with_all_writers().with_source(), &Plan::of(seed, skipped))
     })
-    .is_err()
+    .err()?;
+    let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    Some(text.unwrap_or_default().to_owned())
 }
 
 #[test]
@@ -45,9 +48,11 @@ fn seeded_walks_of_operator_actions_on_real_nodes_match_the_model() {
     let next = AtomicU64::new(number("SIM_FROM", 0));
     let end = next.load(Ordering::Relaxed) + number("SIM_WALKS", 2);
     let has_failed = |seed: &u64| {
-        let has_failed = fails(*seed, number("SIM_WALK", 0));
-        writeln!(std::io::stderr(), "walk {seed} {}", if has_failed { "FAILED" } else { "passed" }).unwrap();
-        has_failed
+        let failure = failure_of(*seed, number("SIM_WALK", 0));
+        // Captured output appears only after the walk is shortened, which takes many minutes.
+        let outcome = failure.as_ref().map_or_else(|| "passed".to_owned(), |text| format!("FAILED\n{text}"));
+        writeln!(std::io::stderr(), "walk {seed} {outcome}").unwrap();
+        failure.is_some()
     };
     let seeds = || std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed < end);
     let failed: Vec<u64> = std::thread::scope(|scope| {
@@ -57,7 +62,7 @@ fn seeded_walks_of_operator_actions_on_real_nodes_match_the_model() {
     });
     if let Some(first) = failed.first().copied() {
         let given = std::env::var_os("SIM_WALK").map(|_| number("SIM_WALK", 0));
-        let skipped = given.unwrap_or_else(|| shorten(first, |skipped| fails(first, skipped)));
+        let skipped = given.unwrap_or_else(|| shorten(first, |skipped| failure_of(first, skipped).is_some()));
         let plan = Plan::of(first, skipped);
         panic!("walks {failed:?} failed; `SIM_WALK={skipped} scripts/sim.sh --walk-real 1 {first}` plays: {plan:?}");
     }

@@ -198,7 +198,7 @@ fn time_retention_deletes_segments_by_max_timestamp_including_the_active_one() {
             6,
         ),
         ("closed by time", vec![old - HOUR_MS, old, now], &[("retention.ms", "3600000"), ("segment.ms", "1800000")], 2),
-        // With LogAppendTime, retention ignores the client's timestamps (RE05, DU05 in `compat-tests/cases-log.md`).
+        // With LogAppendTime, retention ignores the client's timestamps.
         ("young by the broker's time", vec![old; 4], &[("retention.ms", "3600000"), STAMPED], 0),
         ("old by the broker's time", vec![now + 9_000 * HOUR_MS; 4], &[("retention.ms", "1"), STAMPED], 4),
     ];

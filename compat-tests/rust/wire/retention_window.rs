@@ -213,7 +213,7 @@ fn only_the_leader_reports_retention_windows_and_followers_name_the_leader() {
     cluster.while_led(|next| tells(&cluster, &rest, next));
 }
 
-/// Deleted groups and topics leave no series, and no series is per client (OB01, OB03 in `compat-tests/cases-log.md`).
+/// Deleted groups and topics leave no series, and no series is per client.
 #[test]
 fn deleted_groups_deleted_topics_and_client_ids_have_no_metric_series() {
     let Some(broker) = started() else { return };

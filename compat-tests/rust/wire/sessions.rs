@@ -1,5 +1,5 @@
 //! Fetch sessions (KIP-227): the content and order of incremental responses, and the errors for an unknown session or a
-//! wrong epoch (FE02 in `compat-tests/cases-log.md`).
+//! wrong epoch.
 
 use std::time::{Duration, Instant};
 

@@ -131,6 +131,7 @@ fn a_rehearsal_and_the_report_of_a_stuck_producer_work_through_a_follower() {
         assert!(unknown.contains("tried") && !unknown.contains("0.4.0"), "{unknown}");
         let client = cluster.connect(if is_proxy { follower } else { leader }).unwrap();
         let mut producer = Producer::over(client, &id("tried"));
+        cluster.await_applied();
         rehearse().ok();
         send(&mut producer, &topic, "lost");
         assert_eq!(producer.end(true, 5).error_code, E::TransactionAbortable.code());

@@ -50,8 +50,7 @@ fn every_version_of_api_versions_lists_the_same_apis() {
     assert_eq!(produce.min_version, 0, "KAFKA-18659");
 }
 
-/// Clients choose the transaction protocol by the feature `transaction.version`, not by the API versions (CO07 in
-/// `compat-tests/cases-log.md`).
+/// Clients choose the transaction protocol by the feature `transaction.version`, not by the API versions.
 #[test]
 fn api_versions_advertises_the_configured_transaction_version() {
     for (chosen, told) in [("transaction.version=1", Some(1)), ("transaction.version=0", None)] {

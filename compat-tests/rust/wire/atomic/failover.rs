@@ -69,6 +69,7 @@ fn an_atomic_write_retry_gets_its_first_response_after_topic_changes_a_checkpoin
     let store = tempfile::tempdir().unwrap();
     let backup = format!("katomic.store.url={}", store.path().display());
     let Some(mut node) = Endpoint::start(&[&backup, "katomic.backup.retention.ms=86400000"]) else { return };
+    node.broker.await_backup(store.path().to_str().unwrap());
     let topic = node.topic(3, &[]);
     let records = [Some("a"), Some("b"), Some("c"), Some("d"), None].map(|key| json!({ "topic": topic, "key": key }));
     let body = json!({ "records": records });
@@ -86,6 +87,7 @@ fn an_atomic_write_retry_gets_its_first_response_after_topic_changes_a_checkpoin
 
     let data = node.broker.data_dir().unwrap();
     let (from, to) = (store.path().display(), data.display());
+    node.broker.await_backup(store.path().to_str().unwrap());
     katomic(&format!("backup verify --from {from}")).until_ok();
     node.broker.terminate();
     std::fs::remove_dir_all(&data).unwrap();

@@ -6,7 +6,7 @@ use kafka_protocol::messages as m;
 
 use super::http::{page_of, series};
 use super::{Katomic, Machine, Node, Signal, found, katomic, paths, port, until};
-use crate::client::{Client, fresh};
+use crate::client::{Client, fresh, now_ms};
 use crate::requests::{creation_of, init_of, new_topic, text};
 
 /// Returns whether the tests run against a broker that they have not started.
@@ -147,6 +147,16 @@ impl Broker {
     /// Some of Apache Kafka's responses differ on purpose.
     pub fn is_kafka(&self) -> bool {
         self.started.is_none() && std::env::var("TARGET").is_ok_and(|target| target == "kafka")
+    }
+
+    /// Waits until the backup in `store` has a base, and all that was acknowledged.
+    pub fn await_backup(&self, store: &str) {
+        let time = now_ms();
+        until("the backup has a later entry", || {
+            self.connect().new_writer();
+            let ranges = katomic("backup list --json --from").arg(store).run().out.parse::<serde_json::Value>();
+            ranges.is_ok_and(|ranges| ranges[0]["to_ms"].as_i64() > Some(time))
+        });
     }
 
     fn wait_until_it_serves(&self) {

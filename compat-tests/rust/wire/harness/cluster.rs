@@ -122,6 +122,15 @@ impl Cluster {
         found("a leader serves", || self.leader())
     }
 
+    /// Waits until every running node has applied what any of them has applied by now. Call it between a write and a
+    /// read at a follower.
+    pub fn await_applied(&self) {
+        let applied = |node: &Machine| series(&page_of(&node.admin, "/metrics")?.1, "katomic_raft_applied_index");
+        let running: Vec<&Machine> = self.nodes.iter().filter(|node| node.is_started()).collect();
+        let goal = running.iter().map(|node| found("the node has metrics", || applied(node))).fold(0.0, f64::max);
+        until("every follower has applied the writes", || running.iter().all(|node| applied(node) >= Some(goal)));
+    }
+
     /// Who leads, in which term, and who is out of step, if all nodes that run say the same. A new leader needs a moment
     /// to miss a killed node, and that must not count as a change.
     fn standing(&self) -> Option<(usize, Value, Value)> {
@@ -139,7 +148,7 @@ impl Cluster {
     }
 
     /// What `look` finds, which is told who leads. It looks again if another node was elected meanwhile: what it saw
-    /// then proves nothing.
+    /// then proves nothing. So `look` must be safe to repeat: let it create the topics and groups that it changes.
     pub fn while_led<T>(&self, mut look: impl FnMut(usize) -> T) -> T {
         found("nobody else is elected meanwhile", || {
             let before = self.standing().filter(|_| self.leader().is_some())?;

@@ -265,6 +265,7 @@ fn a_mirror_with_a_linked_group_is_restored_under_another_name_and_the_link_can_
 fn topic_restore_creates_nothing_below_feature_level_3() {
     let mut site = Site::new();
     site.launch(0, &format!("serve --set katomic.store.url=store --set katomic.backup.retention.ms=1d {LEVEL_2}"));
+    site.await_base();
     site.create_topic(TOPIC, "");
     assert!(site.run("topic restore orders --from store --as other").unwrap_err().contains("feature level 3"));
     assert!(site.run("topic describe other").is_err());

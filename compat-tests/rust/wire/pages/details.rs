@@ -119,6 +119,7 @@ fn a_followers_status_page_shows_a_group_even_without_a_leader() {
     let get = |path: &str| json_page(&admin, &format!("/v1/overview{path}")).expect("JSON");
     let path = format!("/group?name={}", group.as_str());
     until("the follower has the assignment", || get(&path)["state"] == "Stable");
+    cluster.await_applied();
     cluster.kill(leader);
     cluster.kill(other);
     assert_eq!(columns(&get(&path)["members"], &["partitions"]), json!([[1]]));

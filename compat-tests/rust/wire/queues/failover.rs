@@ -65,6 +65,7 @@ fn a_post_through_a_follower_is_not_repeated_under_the_next_leader() {
     });
     let dead = cluster.await_leader();
     cluster.kill(dead);
+    let mut jobs = None;
     cluster.while_led(|leader| {
         for http in (1..=3).filter(|node| *node != dead).map(|node| &cluster.node(node).http) {
             assert_eq!(epoch_of(http, &worker.group), epoch);
@@ -75,9 +76,12 @@ fn a_post_through_a_follower_is_not_repeated_under_the_next_leader() {
         assert_eq!(worker.client.stored(&out).len(), 1);
         assert_eq!(worker.heartbeat().error_code, E::UnknownMemberId.code());
         assert_eq!(worker.acknowledge(&[(1..=1, &[REJECT])]), E::ShareSessionNotFound.code());
-        let jobs = Worker::join(cluster.connect(leader).unwrap(), &worker.group, &topic).take(1);
-        assert_eq!(attempts(&jobs), [(1, 1)], "a leader change is no failure");
+        // Taking the job again after an election would count as a second delivery.
+        if jobs.is_none() {
+            jobs = Some(Worker::join(cluster.connect(leader).unwrap(), &worker.group, &topic).take(1));
+        }
     });
+    assert_eq!(attempts(&jobs.unwrap()), [(1, 1)], "a leader change is no failure");
 }
 
 #[test]

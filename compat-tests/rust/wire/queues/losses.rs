@@ -5,7 +5,6 @@ use kafka_protocol::records::{Compression, Record};
 use serde_json::json;
 
 use super::letters::{await_letters, headers, job, reject, with_letters};
-use super::moves::await_backup;
 use super::worker::{ACCEPT, RELEASE, Worker, attempts, joining, offsets};
 use super::{ATOMIC, COPIES, LETTERS_TO, Queue, acks, epoch_of, post_job};
 use crate::atomic::{LISTENER, send};
@@ -136,7 +135,7 @@ fn topic_restore_delivers_the_jobs_of_a_partition_that_no_worker_has_fetched() {
         let store = folder.path().to_str().unwrap();
         let url = format!("katomic.store.url={store}");
         let Some(broker) = Broker::own(&[level, &url, "katomic.backup.retention.ms=1d"]) else { return };
-        await_backup(&broker, store);
+        broker.await_backup(store);
         let mut queue = without_workers(&broker);
         add_partition_with_50_jobs(&mut queue);
         assert_eq!(queue.client.delete_topic("jobs"), 0);

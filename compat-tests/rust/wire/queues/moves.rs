@@ -8,7 +8,6 @@ use serde_json::{Value, json};
 use super::worker::{ACCEPT, REJECT, RELEASE, Worker, offsets};
 use super::{ATOMIC, FROM_EARLIEST, LETTERS_TO, TAKES_LETTERS, acks, epoch_of, group_id, post_job};
 use crate::atomic::LISTENER;
-use crate::client::now_ms;
 use crate::harness::http::{json_page, page_of, series};
 use crate::harness::{Broker, Cluster, found, katomic, until};
 use crate::requests::name;
@@ -19,18 +18,8 @@ const STALE: (u16, &str) = (409, "STALE_EPOCH");
 /// Starts a node, and waits for its first base backup.
 fn backed_up(store: &str) -> Option<Broker> {
     let node = Broker::own(&[LISTENER, &format!("katomic.store.url={store}"), "katomic.backup.retention.ms=1d"])?;
-    await_backup(&node, store);
+    node.await_backup(store);
     Some(node)
-}
-
-/// Waits until the backup has all that was acknowledged.
-pub(super) fn await_backup(node: &Broker, store: &str) {
-    let time = now_ms();
-    until("the backup has a later entry", || {
-        node.connect().new_writer();
-        let ranges = katomic("backup list --json --from").arg(store).run().out.parse::<Value>();
-        ranges.is_ok_and(|ranges| ranges[0]["to_ms"].as_i64() > Some(time))
-    });
 }
 
 #[test]
@@ -49,7 +38,7 @@ fn a_restored_queue_matches_its_outputs_and_a_restore_a_fork_or_a_new_topic_fenc
     let entry = post(&epoch, 1).ok()["log_index"].as_u64().unwrap();
     client.enqueue("jobs", &["lost"]);
     assert_eq!(offsets(&worker.take(1)), [2]);
-    await_backup(&node, store);
+    node.await_backup(store);
     let prefix = folder.path().read_dir().unwrap().flatten().find(|it| it.path().is_dir()).unwrap().path();
 
     for (index, outputs, open) in [(entry - 1, 0, &[0, 1, 2][..]), (entry, 1, &[0, 2])] {

@@ -1,4 +1,6 @@
 //! Schemas that are too large, too deep or too much work, and schemas that name files and URLs.
+//!
+//! The registry gives up on a request after 10 s. On a busy machine, a debug build needs longer for large schemas.
 
 use std::net::TcpListener;
 use std::time::Instant;
@@ -68,6 +70,7 @@ impl Registry {
 }
 
 #[test]
+#[ignore = "needs an idle machine; the stage registry-limits of scripts/test.sh runs it"]
 fn deep_schemas_are_invalid_and_as_records_of_the_topic_are_still_served() {
     let Some(node) = Registry::start(&[UNPROTECTED]) else { return };
     register(&node.http, "first", 1);
@@ -88,6 +91,7 @@ fn deep_schemas_are_invalid_and_as_records_of_the_topic_are_still_served() {
 }
 
 #[test]
+#[ignore = "needs an idle machine; the stage registry-limits of scripts/test.sh runs it"]
 fn schemas_beyond_the_limits_of_size_and_references_are_too_large() {
     let Some(node) = Registry::start(&[]) else { return };
     let sized = |bytes| json!({ "schema": schema("x".repeat(bytes)) });
@@ -102,6 +106,7 @@ fn schemas_beyond_the_limits_of_size_and_references_are_too_large() {
 }
 
 #[test]
+#[ignore = "needs an idle machine; the stage registry-limits of scripts/test.sh runs it"]
 fn a_comparison_that_needs_too_many_steps_is_invalid_and_delays_neither_produce_nor_reads() {
     let Some(node) = Registry::start(&[]) else { return };
     let doubling = |leaf: &str| {

@@ -60,7 +60,10 @@ fn a_client_certificate_names_the_principal() {
     node.run("topic create t");
     assert!(node.try_run("topic create u --tls-cert ann.pem", "").unwrap_err().contains("TopicAuthorizationFailed"));
     assert!(node.try_run("topic list --tls-cert node.pem", "").is_err(), "no rule matches it");
-    assert!(node.try_run("topic list --tls-cert=", "").unwrap_err().contains("CertificateRequired"));
+    // Every try must fail, but the client may see the connection reset before it reads the TLS alert.
+    until("the client reports the alert", || {
+        node.try_run("topic list --tls-cert=", "").unwrap_err().contains("CertificateRequired")
+    });
     assert!(node.try_run(&format!("health --tls=false --admin-addr {}", node.nodes[0].admin), "").is_err());
 }
 
