@@ -131,8 +131,8 @@ impl Cluster {
         until("every follower has applied the writes", || running.iter().all(|node| applied(node) >= Some(goal)));
     }
 
-    /// Who leads, in which term, and who is out of step, if all nodes that run say the same. A new leader needs a moment
-    /// to miss a killed node, and that must not count as a change.
+    /// Who leads, in which term, and who is out of step, if all nodes that run say the same. A new leader needs a
+    /// moment to miss a killed node, and that must not count as a change.
     fn standing(&self) -> Option<(usize, Value, Value)> {
         let told = |node: &Machine| {
             let page = |path| json_page(&node.admin, path);
