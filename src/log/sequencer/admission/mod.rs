@@ -31,6 +31,8 @@ const ACTIVE_US: u64 = 5_000_000;
 const CLOSED_US: u64 = 60_000_000;
 /// A writer's recent bytes shrink by a quarter this often, so they come to those of about one second.
 const DECAY_US: u64 = 250_000;
+/// The pause after a probe that was not applied. Once Raft has stopped, every probe fails at once.
+const PROBE_PAUSE_MS: u64 = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Class {
@@ -107,6 +109,8 @@ pub(super) struct Admission<T> {
     /// Up to when the time with bulk in flight is counted.
     counted_us: u64,
     decayed_us: u64,
+    /// No probe is proposed before this time.
+    probe_from_us: u64,
 }
 
 #[derive(Debug, Default)]
@@ -124,7 +128,7 @@ struct Counts {
 impl<T> Admission<T> {
     pub fn new() -> Self {
         let (writers, line, in_flight, counts, window) = Default::default();
-        Self { writers, line, served: 0, in_flight, counts, window, counted_us: 0, decayed_us: 0 }
+        Self { writers, line, served: 0, in_flight, counts, window, counted_us: 0, decayed_us: 0, probe_from_us: 0 }
     }
 
     /// Classifies a request that will add `bytes` to the log. `is_held` says that no bulk may enter now.
@@ -217,6 +221,9 @@ impl<T> Admission<T> {
     /// Returns when [`Admission::next`] must be called, even if no entry ends before.
     pub fn next_due_us(&self, now_us: u64) -> Option<u64> {
         let (bytes, _) = self.writers.get(&self.line.first()?.1)?.queue.front()?;
+        if self.lacks_probe(now_us) && now_us < self.probe_from_us {
+            return Some(self.probe_from_us);
+        }
         Some(self.opens_us()).filter(|opens_us| *opens_us > now_us && self.has_room(*bytes))
     }
 
@@ -237,6 +244,10 @@ impl<T> Admission<T> {
 
     /// Returns whether an empty entry must be proposed, because no client's entry measures the unloaded round.
     pub fn needs_probe(&self, now_us: u64) -> bool {
+        self.lacks_probe(now_us) && self.probe_from_us <= now_us
+    }
+
+    fn lacks_probe(&self, now_us: u64) -> bool {
         self.is_draining(now_us) && self.counts.bulk_entries == 0 && self.counts.unloaded_entries == 0
     }
 
@@ -270,6 +281,8 @@ impl<T> Admission<T> {
         self.counts.unloaded_entries -= usize::from(charge.is_unloaded);
         if is_applied {
             self.window.note_latency(now_us, now_us - charge.proposed_us, charge.is_unloaded);
+        } else {
+            self.probe_from_us = (now_us / 1000 + PROBE_PAUSE_MS) * 1000;
         }
         if charge.class == Class::Small {
             return self.counts.small_bytes -= charge.bytes;

@@ -199,3 +199,18 @@ fn an_entry_is_charged_with_its_own_size_until_it_is_applied_or_discarded() {
         assert!(admission.loads(2 * ACTIVE_US).is_empty(), "idle writers are forgotten");
     }
 }
+
+#[test]
+fn a_probe_that_raft_refuses_is_repeated_only_after_a_pause() {
+    let (mut admission, now_us) = (Admission::new(), 600 * MB);
+    admission.proposed(0, Ticket(0), 10, None);
+    admission.ended(1_000, Ticket(0), true);
+    admission.arrive(now_us, &caller(1), SMALL.bytes, false);
+    assert_eq!(admission.arrive(now_us, &caller(2), BULK.bytes, true), Verdict::Queue);
+    admission.enqueue(ConnectionId(2), BULK.bytes, ());
+    assert!(admission.needs_probe(now_us));
+    admission.proposed(now_us, Ticket(1), 10, None);
+    admission.ended(now_us, Ticket(1), false);
+    let due_us = admission.next_due_us(now_us).unwrap();
+    assert_eq!([now_us, due_us - 1, due_us].map(|at_us| admission.needs_probe(at_us)), [false, false, true]);
+}
