@@ -113,7 +113,7 @@ impl ServeArgs {
     }
 }
 
-fn has_data(dir: &Path) -> bool {
+pub(super) fn has_data(dir: &Path) -> bool {
     ["node.json", "log"].iter().any(|name| dir.join(name).exists())
 }
 

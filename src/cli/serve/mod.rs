@@ -65,7 +65,7 @@ pub struct ServeArgs {
     seeds: Vec<String>,
     /// Kafka's server.properties, redpanda.yaml, or a TOML file with these flags as keys and a table `set`
     #[arg(long, env = "KATOMIC_CONFIG", value_name = "FILE")]
-    config: Option<OsString>,
+    config: Vec<OsString>,
     /// Rack of this node
     #[arg(long, env = "KATOMIC_RACK")]
     rack: Option<String>,
@@ -165,6 +165,23 @@ impl ServeArgs {
         ]
     }
 
+    /// Returns the file of the last `--config`.
+    fn config_file(&self) -> Option<PathBuf> {
+        path(&self.config.last().cloned())
+    }
+
+    /// Reports the files of earlier `--config` flags, which may hold the node's protections. An existing node only gets
+    /// a warning, so that an upgrade does not stop it.
+    fn note_unread_files(&self, data_dir: &Path, findings: &mut Findings) {
+        for file in self.config.iter().filter(|file| !file.is_empty() && Some(*file) != self.config.last()) {
+            let reason = "only the last --config is read; put all settings into one file";
+            match fallbacks::has_data(data_dir) {
+                true => findings.warn(&file.to_string_lossy(), reason),
+                false => findings.problems.push(ConfigError::File { path: file.into(), reason: reason.to_owned() }),
+            }
+        }
+    }
+
     /// Converts the flags to a configuration source.
     fn choices(&self, findings: &mut Findings) -> Choices {
         let mut set = settings(&rejoined(&self.env_set), false, findings);
@@ -219,7 +236,7 @@ impl ServeArgs {
 
     /// Resolves the configuration again for a reload.
     fn read_again(&self) -> Result<Config, ConfigError> {
-        if path(&self.config).is_none() { Err(ConfigError::NoFile) } else { self.config() }
+        if self.config_file().is_none() { Err(ConfigError::NoFile) } else { self.config() }
     }
 }
 
@@ -314,6 +331,18 @@ mod tests {
         let config = args.config().expect("valid");
         assert_eq!((config.node_id, config.settings.num_partitions), (4, 3));
         assert_eq!(config.listeners[0].advertised.port, 1);
+    }
+
+    #[test]
+    fn a_second_config_file_stops_a_new_node_and_gives_an_existing_one_a_warning() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("last.toml"), "").unwrap();
+        let at = dir.path().display();
+        let args = parse(&format!("katomic serve --data-dir {at} --config secure.toml --config {at}/last.toml"));
+        assert!(args.config().unwrap_err().to_string().contains("only the last --config"));
+        std::fs::write(dir.path().join("node.json"), "{}").unwrap();
+        let findings = sources::resolve(&args).findings;
+        assert!(findings.problems.is_empty() && findings.warnings.iter().any(|(file, _)| file == "secure.toml"));
     }
 
     #[test]

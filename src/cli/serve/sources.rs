@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use super::fallbacks::{self, Order};
 use super::variables::{self, CHOICE, Variables};
-use super::{ServeArgs, check, kafka_images, path, rejoined, settings};
+use super::{ServeArgs, check, kafka_images, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file};
 use crate::cli::redpanda::properties::{Findings, Properties, text};
@@ -47,9 +47,16 @@ pub(super) struct Resolved {
     has_new_defaults: bool,
 }
 
-/// Resolves the configuration. An upgrade must not move a node's addresses, so a node of an earlier release keeps the
-/// earlier order while that is valid and makes a difference.
+/// Resolves the configuration.
 pub(super) fn resolve(args: &ServeArgs) -> Resolved {
+    let mut resolved = resolve_in_nodes_order(args);
+    args.note_unread_files(&resolved.config.data_dir, &mut resolved.findings);
+    resolved
+}
+
+/// An upgrade must not move a node's addresses, so a node of an earlier release keeps the earlier order of the sources
+/// while that is valid and makes a difference.
+fn resolve_in_nodes_order(args: &ServeArgs) -> Resolved {
     let mut findings = Findings::default();
     let files = Files::read(args, &mut findings);
     let current = resolve_in(Order::Current, args, &files, findings.clone());
@@ -166,7 +173,7 @@ struct Files {
 
 impl Files {
     fn read(args: &ServeArgs, findings: &mut Findings) -> Self {
-        let (mut files, given) = (Self::default(), path(&args.config));
+        let (mut files, given) = (Self::default(), args.config_file());
         let mut yaml = args.is_start.then(|| PathBuf::from(REDPANDA_YAML));
         match given {
             Some(path) if is_node_file(&path) => {
