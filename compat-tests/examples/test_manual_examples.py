@@ -12,7 +12,7 @@ from pathlib import Path
 from harness import HTTP, REGISTRY, ROOT, Node
 from pytest import mark
 
-pytestmark = [mark.stage("manual-examples"), mark.gate]
+pytestmark = [mark.stage("manual-examples"), mark.gate, mark.profile("debug")]
 
 MARK = re.compile(r"^ *<!-- run\b:?(.*?)-->\n", re.MULTILINE)
 BLOCK = re.compile(MARK.pattern + r"\s*```console\n((?s:.*?))^ *```", re.MULTILINE)
