@@ -63,7 +63,7 @@ const CRATES: &[(&str, &[&str])] = &[
         "tokio",
         &[
             "os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store",
-            "http", "link",
+            "http", "link", "testing",
         ],
     ),
     ("prost_reflect", &["schemas"]),
