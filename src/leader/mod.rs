@@ -133,7 +133,7 @@ pub struct Leader {
     produces: produce::Produces,
     offsets: groups::offset_fetch::OffsetRequests,
     earlier_terms: transactions::connections::EarlierTerms,
-    groups: Groups,
+    pub(crate) groups: Groups,
     pub(crate) queues: queues::Queues,
     expiry: cleanup::expiry::Expiry,
     deletion_time: cleanup::clock_guard::DeletionTime,

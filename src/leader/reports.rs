@@ -6,13 +6,12 @@ use std::sync::Arc;
 use super::cleanup::expiry::budgets::{Pressure, Usage};
 use super::groups::timers::ExpiredMember;
 use super::outbox::OutboxStats;
-use super::request::ListedGroup;
 use super::transactions::aborts::AbortCause;
 use super::transactions::logged::LoggedReason;
 use super::transactions::placement::StagingStats;
 use super::{GroupCounts, Leader, LeaderStats, Role};
 use crate::state::Machine;
-use crate::types::{Refusal, Term, TopicPartition};
+use crate::types::{Refusal, TopicPartition};
 
 impl Leader {
     /// Returns the metric values of every group that has members or a generation.
@@ -21,12 +20,6 @@ impl Leader {
         let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
         let consumers = self.groups.consumers();
         classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
-    }
-
-    /// Returns the term, and the page of groups that follows `last`. Returns `None` unless this node leads.
-    pub(crate) fn groups_after(&self, last: Option<Arc<str>>) -> Option<(Term, Vec<(ListedGroup, GroupCounts)>)> {
-        let Role::Leading(term) = self.role else { return None };
-        Some((term, self.groups.page_after(last)))
     }
 
     /// Returns counters and gauges for metrics.

@@ -34,7 +34,7 @@ const LISTED_PER_PAGE: usize = if cfg!(test) { 3 } else { 2_000 };
 
 impl Groups {
     /// Returns the next page of groups of both protocols, ordered by id. It is empty after the last group.
-    pub(in crate::leader) fn page_after(&self, last: Option<Arc<str>>) -> Vec<(ListedGroup, GroupCounts)> {
+    pub(crate) fn page_after(&self, last: Option<Arc<str>>) -> Vec<(ListedGroup, GroupCounts)> {
         let counted = |listed: ListedGroup, members, generation| {
             let id = listed.id.clone();
             (listed, GroupCounts { id, members, generation })

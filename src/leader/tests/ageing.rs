@@ -184,7 +184,7 @@ fn the_pages_of_a_listing_have_each_group_of_either_protocol_once() {
     }
     let mut ids = Vec::new();
     for length in [3, 3, 3, 1, 0] {
-        let (_, page) = player.leader.groups_after(ids.last().cloned()).unwrap();
+        let page = player.leader.groups.page_after(ids.last().cloned());
         assert_eq!(page.len(), length);
         ids.extend(page.into_iter().map(|(group, _)| group.id));
     }

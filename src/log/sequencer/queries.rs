@@ -75,7 +75,7 @@ impl Sequencer {
         let (mut groups, mut first_term) = (Vec::<(ListedGroup, GroupCounts)>::new(), None);
         loop {
             let state = self.state.lock();
-            let (term, page) = state.leader.groups_after(groups.last().map(|(last, _)| last.id.clone()))?;
+            let (term, page) = (state.term?, state.leader.groups.page_after(groups.last().map(|it| it.0.id.clone())));
             parking_lot::MutexGuard::unlock_fair(state);
             if *first_term.get_or_insert(term) != term {
                 return None;
