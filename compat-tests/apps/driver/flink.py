@@ -82,7 +82,13 @@ class FlinkDown(FlinkCommit):
         if not isinstance(self.cluster, Katomic):
             raise Failure("only Katomic has this budget")
         cluster, used = self.cluster.cluster, 'katomic_state_budget_used{budget="producer_bytes"}'
-        self.case.wait("finished ids to fill the budget", lambda: cluster.leader().metric(used) > self.BUDGET, 2)
+
+        def is_budget_full() -> bool:
+            # The input goes on only while the output is read.
+            self.wait_for_progress()
+            return cluster.leader().metric(used) > self.BUDGET
+
+        self.case.wait("finished ids to fill the budget", is_budget_full)
         rule = self.hold_commit()
         self.case.checks.remove(self.process.check_running)
         self.process.kill()
