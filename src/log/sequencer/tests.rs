@@ -127,7 +127,7 @@ async fn a_new_leader_without_a_quorum_reports_no_leader() {
     // Its first entry is not applied: those who elected it are gone.
     node.sequencer().leadership(Some(Term(term.0 + 1)), vec![[1, 2, 3].into()]);
     assert!(!node.sequencer().is_alone(), "they may be on their way");
-    until_async("nobody answers", async || node.sequencer().is_alone()).await;
+    until_async("the quorum is lost", async || node.sequencer().is_alone()).await;
     assert_eq!(node.log.status().leader_there(), None, "health says so");
     node.sequencer().leadership(None, alone());
     assert!(!node.sequencer().is_alone());
