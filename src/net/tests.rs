@@ -9,6 +9,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::*;
 use crate::api::{Encoded, Reply};
+use crate::testing::{PATIENCE, until_async};
 
 /// Far more than the kernel's socket buffers take.
 const BIG: usize = 64 << 20;
@@ -212,10 +213,19 @@ async fn a_frame_that_stops_half_way_closes_the_connection_only_after_the_stall_
 async fn an_idle_connection_is_closed_and_one_that_waits_for_an_answer_is_not() {
     let settings = NetSettings { idle_timeout: Duration::from_millis(30), ..NetSettings::default() };
     let node = node(settings).await;
+    // A connection is idle until its request arrives, so a stall before that closes it.
+    let mut waiting = until_async("a request arrives in time", async || {
+        let mut client = TcpStream::connect(node.addr).await.unwrap();
+        client.write_all(&request(READ, 150)).await.ok()?;
+        let is_called = tokio::select! {
+            biased;
+            () = node.service.until_called(1) => true,
+            _ = is_closed(&mut client) => false,
+        };
+        is_called.then_some(client)
+    })
+    .await;
     let mut idle = TcpStream::connect(node.addr).await.unwrap();
-    let mut waiting = TcpStream::connect(node.addr).await.unwrap();
-    waiting.write_all(&request(READ, 150)).await.unwrap();
-    node.service.until_called(1).await;
     assert!(is_closed(&mut idle).await);
     node.service.answer(150, b"late");
     assert_eq!(response(&mut waiting).await.unwrap(), (150, b"late".to_vec()));
@@ -334,7 +344,7 @@ async fn a_client_that_reads_no_responses_is_disconnected_even_with_requests_pen
     let mut queued = node.service.open.lock().remove(&102).unwrap();
     node.service.answer(101, &[0; BIG]);
     // The request behind is dropped with its connection, and so is its share of the budget.
-    tokio::time::timeout(Duration::from_secs(10), queued.closed()).await.expect("the connection ends");
+    tokio::time::timeout(PATIENCE, queued.closed()).await.expect("the connection ends");
 }
 
 #[tokio::test]
@@ -364,7 +374,7 @@ async fn a_client_that_stops_reading_is_disconnected_only_when_response_memory_r
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(10), closed).await.expect("one of them is closed");
+    tokio::time::timeout(PATIENCE, closed).await.expect("one of them is closed");
 }
 
 #[tokio::test]

@@ -129,7 +129,7 @@ async fn a_fetch_without_records_returns_empty_at_its_max_wait() {
     assert_eq!(bytes(&world.reader.fetch(at_once).await), [0]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn new_data_wakes_the_fetches_of_its_partition_only() {
     let mut world = World::new();
     let before = Instant::now();

@@ -19,6 +19,9 @@ pub fn fresh(prefix: &str) -> StrBytes {
     StrBytes::from_string(format!("{prefix}-{now}-{}", NEXT.fetch_add(1, Ordering::Relaxed)))
 }
 
+/// A fetch's maximum wait that is ten times a [`Client`]'s read timeout. Any response shows that the wait ended early.
+pub const LONG_POLL_MS: i32 = 300_000;
+
 /// One connection.
 pub struct Client {
     stream: TcpStream,

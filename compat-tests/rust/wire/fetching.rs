@@ -7,7 +7,7 @@ use kafka_protocol::messages as m;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
-use super::client::{Client, NO_PID, batch, records_of};
+use super::client::{Client, LONG_POLL_MS, NO_PID, batch, records_of};
 use super::harness::Broker;
 use super::producing::produce;
 use super::send_order::Read;
@@ -157,13 +157,11 @@ fn a_long_poll_fetch_returns_as_soon_as_records_arrive() {
     assert!(empty.records.unwrap_or_default().is_empty());
     assert!(began.elapsed() >= Duration::from_millis(290), "{:?}", began.elapsed());
 
-    let began = Instant::now();
-    let sent = reader.send(&request(&topic, &[(0, 0)]).with_max_wait_ms(20_000), 11);
+    let sent = reader.send(&request(&topic, &[(0, 0)]).with_max_wait_ms(LONG_POLL_MS), 11);
     writer.produce(&topic, batch(NO_PID, -1, &["wake"]));
     let (id, response) = reader.receive::<m::FetchRequest>(11).expect("an answer");
     assert_eq!(id, sent);
     assert_eq!(records_of(only(response).records.expect("records")).len(), 1);
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -174,27 +172,27 @@ fn a_quiet_partition_does_not_hold_up_a_consumer_with_a_backlog() {
     for value in ["first", "second"] {
         level.produce(&topic, batch(NO_PID, -1, &[value]));
     }
-    let waits_it_out = |client: &mut Client| {
+    let waits_it_out = |client: &mut Client, wait_ms: i32| {
         let began = Instant::now();
-        let quiet = client.fetch(&request(&topic, &[(1, 0)]).with_max_wait_ms(2_000), 11);
+        let quiet = client.fetch(&request(&topic, &[(1, 0)]).with_max_wait_ms(wait_ms), 11);
         assert_eq!((quiet.error_code, quiet.records.unwrap_or_default().len()), (0, 0));
-        began.elapsed() >= Duration::from_millis(1_990)
+        began.elapsed() >= Duration::from_millis(u64::from(wait_ms.unsigned_abs()) - 10)
     };
     let part = behind.fetch(&request(&topic, &[(0, 0)]).with_max_bytes(1), 11);
     assert_eq!(records_of(part.records.expect("records")).len(), 1);
-    assert_eq!(waits_it_out(&mut behind), broker.is_kafka(), "KAFKA-10518");
+    let wait_ms = if broker.is_kafka() { 2_000 } else { LONG_POLL_MS };
+    assert_eq!(waits_it_out(&mut behind, wait_ms), broker.is_kafka(), "KAFKA-10518");
     assert_eq!(records_of(fetch_bytes(&mut level, &topic, 0, 0)).len(), 2);
-    assert!(waits_it_out(&mut level), "it was given all there is");
-    assert!(waits_it_out(&mut behind), "its backlog is long ago");
+    assert!(waits_it_out(&mut level, 2_000), "it was given all there is");
+    assert!(waits_it_out(&mut behind, 2_000), "its backlog is long ago");
 }
 
 #[test]
 fn an_error_in_one_partition_completes_a_waiting_fetch_at_once() {
     let broker = Broker::start();
     let (topic, mut client) = (broker.topic(2), broker.connect());
-    let began = Instant::now();
-    let response = client.ask(&request(&topic, &[(0, 0), (1, 77)]).with_max_wait_ms(20_000), 11).expect("an answer");
-    assert!(began.elapsed() < Duration::from_secs(10));
+    let response =
+        client.ask(&request(&topic, &[(0, 0), (1, 77)]).with_max_wait_ms(LONG_POLL_MS), 11).expect("an answer");
     let codes: Vec<_> = response.responses[0].partitions.iter().map(|part| part.error_code).collect();
     assert_eq!(codes, [0, 1]);
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 
-use super::client::{Client, NO_PID, batch, records_of};
+use super::client::{Client, LONG_POLL_MS, NO_PID, batch, records_of};
 use super::fetching::request;
-use super::harness::{Broker, until};
+use super::harness::{Broker, deliver, until};
 use super::members::{commit_of, first_member, group, subscription, sync};
 use super::transactions::{Producer, transactional_id};
 
@@ -55,7 +55,7 @@ impl Worker {
     }
 
     fn ask(&mut self) {
-        self.fetching.send(&request(&self.topic, &[(0, self.position)]).with_max_wait_ms(20_000), 11);
+        self.fetching.send(&request(&self.topic, &[(0, self.position)]).with_max_wait_ms(LONG_POLL_MS), 11);
     }
 
     fn receive(&mut self) -> i64 {
@@ -77,51 +77,59 @@ impl Worker {
         producer.writer.epoch = end.producer_epoch;
     }
 
-    /// A round without a commit: how long it waits for a record that is there.
-    fn wait(&mut self) -> Duration {
+    /// Runs a round without a commit, and returns whether the fetch of an available record was held.
+    fn is_held(&mut self, broker: &Broker) -> bool {
         self.feed();
-        let began = Instant::now();
+        let (before, began) = (holds(broker), Instant::now());
         self.ask();
         self.position += self.receive();
-        began.elapsed()
+        let is_late = began.elapsed() >= 2 * WORK;
+        let is_held = if before.is_some() { holds(broker) != before } else { is_late };
+        assert!(is_late || !is_held, "a hold ended early, without a commit");
+        is_held
     }
+}
+
+/// Returns how many holds were released and how many timed out. With a foreign broker, only the clock can tell.
+fn holds(broker: &Broker) -> Option<(f64, f64)> {
+    let count = |result: &str| broker.metric(&format!("katomic_fetch_holds_total{{result=\"{result}\"}}"));
+    count("released").zip(count("timed_out"))
 }
 
 #[test]
 fn a_lockstep_fetch_held_for_a_commit_returns_the_records_produced_meanwhile() {
-    let broker = Broker::start();
     for (client_id, in_transactions) in [("plain", false), ("in-transactions", true)] {
-        let mut worker = Worker::known(&broker, client_id, in_transactions);
-        if broker.is_kafka() {
-            assert!(worker.wait() < 2 * WORK, "Kafka waits for no commit");
-            continue;
-        }
-        worker.feed();
-        let received = || broker.metric("redpanda_rpc_received_bytes{redpanda_server=\"kafka\"}");
-        let before = received();
-        worker.ask();
-        until("the node has the fetch", || received() > before);
-        worker.feed();
-        let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(20_000);
-        let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
-        let records = answer.responses[0].partitions[0].records.take().expect("records");
-        assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
-        worker.commit();
-        assert_eq!(worker.receive(), 2, "{client_id}");
+        until("the worker commits before its hold times out", || {
+            let broker = Broker::start();
+            let mut worker = Worker::known(&broker, client_id, in_transactions);
+            if broker.is_kafka() {
+                assert!(!worker.is_held(&broker), "Kafka waits for no commit");
+                return true;
+            }
+            worker.feed();
+            let began = Instant::now();
+            deliver(broker.admin().expect("this test started the node"), || worker.ask());
+            worker.feed();
+            let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(LONG_POLL_MS);
+            let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
+            let records = answer.responses[0].partitions[0].records.take().expect("records");
+            assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
+            worker.commit();
+            let is_late = began.elapsed() >= 2 * WORK;
+            let seen = (worker.receive(), holds(&broker));
+            let is_released = seen == (2, Some((1.0, 0.0)));
+            assert!(is_released || is_late, "{client_id}: {seen:?}");
+            is_released
+        });
     }
-    let holds = ["released", "timed_out"]
-        .map(|result| broker.metric(&format!("katomic_fetch_holds_total{{result=\"{result}\"}}")));
-    assert!(broker.is_kafka() || holds == [Some(2.0), Some(0.0)], "{holds:?}");
 }
 
 #[test]
 fn a_lockstep_consumer_that_skips_a_commit_has_only_one_fetch_delayed() {
     let broker = Broker::start();
     let mut worker = Worker::known(&broker, "forgetful", false);
-    for is_held in [!broker.is_kafka(), false] {
-        let waited = worker.wait();
-        assert!(if is_held { (2 * WORK..10 * WORK).contains(&waited) } else { waited < 2 * WORK }, "{waited:?}");
-    }
+    assert_eq!(worker.is_held(&broker), !broker.is_kafka());
+    assert!(!worker.is_held(&broker));
 }
 
 #[test]
@@ -134,11 +142,14 @@ fn a_request_after_a_held_lockstep_fetch_does_not_wait_for_the_offset_commit() {
     worker.fetching.send(&m::MetadataRequest::default(), 9);
     assert_eq!(worker.receive(), 1);
     assert!(worker.fetching.receive::<m::MetadataRequest>(9).is_some());
-    assert!(began.elapsed() < 2 * WORK, "{:?}", began.elapsed());
+    match holds(&broker) {
+        Some((_, timed_out)) => assert_eq!(timed_out, 0.0),
+        None => assert!(began.elapsed() < 2 * WORK, "{:?}", began.elapsed()),
+    }
 }
 
 #[test]
 fn no_fetch_waits_for_a_commit_when_lockstep_is_disabled() {
     let broker = Broker::start_with(&["katomic.fetch.lockstep=false"]);
-    assert!(Worker::known(&broker, "at-once", false).wait() < 2 * WORK);
+    assert!(!Worker::known(&broker, "at-once", false).is_held(&broker));
 }

@@ -34,3 +34,13 @@ pub fn found<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
 pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     found(what, || holds().then_some(()));
 }
+
+/// Runs `send`, and waits until the node with this admin address has read from a Kafka connection. No other client may
+/// send to that node meanwhile.
+pub fn deliver(admin: &str, send: impl FnOnce()) {
+    let name = r#"redpanda_rpc_received_bytes{redpanda_server="kafka"}"#;
+    let received = || http::series(&http::page_of(admin, "/metrics").expect("the node runs").1, name);
+    let before = received();
+    send();
+    until("the node has read the request", || received() > before);
+}

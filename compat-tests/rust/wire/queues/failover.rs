@@ -32,7 +32,7 @@ fn a_worker_that_dies_in_a_long_poll_loses_its_locks_at_once_also_behind_a_proxy
             let [mut dying, mut other] = [(); 2].map(|()| Worker::join(cluster.connect(node).unwrap(), &group, &topic));
             client.enqueue(&topic, &["locked"]);
             dying.take(1);
-            dying.begin_long_poll(1);
+            dying.begin_long_poll(&cluster.node(leader).admin, 1);
             drop(dying);
             assert_eq!(attempts(&other.poll(1, 10_000)), [(0, 2)], "the lock would last 30 s");
             client.enqueue(&topic, &["later"]);

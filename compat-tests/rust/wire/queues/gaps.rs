@@ -30,7 +30,7 @@ fn aborted_records_are_skipped_and_a_commit_wakes_a_fetch() {
         assert_eq!(uncommitted.take(1)[0].value, "aborted");
 
         let mut worker = queue.worker();
-        worker.begin_long_poll(1);
+        worker.begin_long_poll(broker.admin().unwrap(), 1);
         until("the aborted records are settled", || queue.start_and_lag() == (5_001, 2));
         assert_eq!(open.end(true, 5).error_code, 0);
         assert_eq!(offsets(&jobs_of(&worker.end_fetch())), [5_001, 5_002]);

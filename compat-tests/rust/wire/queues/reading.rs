@@ -46,7 +46,7 @@ fn a_fetch_waits_for_min_bytes_and_locks_nothing_meanwhile() {
     assert!(began.elapsed() >= Duration::from_millis(190));
 
     queue.add(2);
-    worker.begin_long_poll(5_000);
+    worker.begin_long_poll(broker.admin().unwrap(), 5_000);
     assert_eq!(offsets(&other.take(1)), [1]);
     queue.client.enqueue(&queue.topic, &[&"v".repeat(5_000)]);
     assert_eq!(offsets(&jobs_of(&worker.end_fetch())), [2, 3]);

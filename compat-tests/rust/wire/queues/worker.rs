@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::group_id;
 use crate::client::{Client, fresh, records_of};
-use crate::harness::found;
+use crate::harness::{deliver, found};
 use crate::requests::name;
 
 // The types of acknowledgements.
@@ -213,10 +213,10 @@ impl Worker {
         self.send(request, 6, &[self.mode, self.renews.into()]);
     }
 
-    /// Begins a fetch that waits longer than the client does, and gives it time to arrive.
-    pub fn begin_long_poll(&mut self, bytes_min: i32) {
-        self.begin_fetch(&self.request(&[]).with_min_bytes(bytes_min).with_max_wait_ms(100_000));
-        std::thread::sleep(std::time::Duration::from_millis(100));
+    /// Begins a fetch that waits longer than the client does, and returns once the leader has read it.
+    pub fn begin_long_poll(&mut self, leader_admin: &str, bytes_min: i32) {
+        let request = self.request(&[]).with_min_bytes(bytes_min).with_max_wait_ms(100_000);
+        deliver(leader_admin, || self.begin_fetch(&request));
     }
 
     pub fn end_fetch(&mut self) -> m::ShareFetchResponse {

@@ -26,11 +26,11 @@ fn a_client_that_ignores_its_throttle_time_is_slowed_down() {
     assert!(began.elapsed() >= Duration::from_millis(1_900), "{times:?}");
     assert!(times[0] == 0 && times.iter().any(|ms| (1..=510).contains(ms)), "{times:?}");
 
-    let began = Instant::now();
+    // This counts from the first request too, because a stall between the two parts pays off the debt.
     for _ in 0..4 {
         produce(&mut node.log_in("admin").named("slow"));
     }
-    assert!(began.elapsed() >= Duration::from_millis(1_400), "new connections do not help");
+    assert!(began.elapsed() >= Duration::from_millis(3_300), "new connections do not help");
     node.run("quota delete --for-user admin --client-id slow producer_byte_rate");
     assert_eq!(produce(&mut slow), 0);
 }

@@ -213,6 +213,7 @@ fn within(since_us: u64, ms: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::until;
 
     const TERM: Term = Term(3);
 
@@ -300,8 +301,11 @@ mod tests {
     fn leadership_is_lost_after_a_timeout_without_a_quorum() {
         let lease = lease(&[&[1, 2, 3]]);
         assert!(!lease.is_lost(TERM, ago(100)), "it has just begun");
-        lease.accepted(TERM, 2, ago(LOST_MS - 100));
-        assert!(!lease.is_valid(TERM) && !lease.is_lost(TERM, ago(60_000)));
+        until("a quorum that answered just within the timeout is not lost", || {
+            lease.accepted(TERM, 2, ago(LOST_MS - 100));
+            !lease.is_lost(TERM, ago(60_000))
+        });
+        assert!(!lease.is_valid(TERM));
         lease.revoke(TERM);
         assert!(lease.is_lost(TERM, ago(LOST_MS + 1)));
     }
@@ -309,7 +313,9 @@ mod tests {
     #[test]
     fn a_restarted_node_withholds_its_vote_until_any_leader_lease_has_expired() {
         assert!(Lease::new(1, false).may_vote());
-        let restarted = Lease::new(1, true);
-        assert!(!restarted.may_vote() && restarted.votes_in_ms() > PROMISE_MS - 100);
+        until("a node that has just restarted waits for the whole promise", || {
+            let restarted = Lease::new(1, true);
+            !restarted.may_vote() && restarted.votes_in_ms() > PROMISE_MS - 100
+        });
     }
 }
