@@ -147,7 +147,7 @@ fn fetched_offsets_keep_the_order_of_the_request() {
         let parts = response.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)));
         let rows: Vec<_> = parts
             .map(|(topic, part)| {
-                let metadata = part.metadata.as_deref().expect("metadata is never null (CO08)");
+                let metadata = part.metadata.as_deref().expect("metadata is never null");
                 let epoch = part.committed_leader_epoch;
                 (&**topic.name, part.partition_index, part.error_code, part.committed_offset, epoch, metadata)
             })
@@ -161,7 +161,7 @@ fn fetched_offsets_keep_the_order_of_the_request() {
         let rows: Vec<_> = topics
             .flat_map(|topic| topic.partitions.iter().map(move |part| (topic, part)))
             .map(|(topic, part)| {
-                let metadata = part.metadata.as_deref().expect("metadata is never null (CO08)");
+                let metadata = part.metadata.as_deref().expect("metadata is never null");
                 let epoch = part.committed_leader_epoch;
                 (&**topic.name, part.partition_index, part.error_code, part.committed_offset, epoch, metadata)
             })
