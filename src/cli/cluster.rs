@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::output::{Output, end, table as aligned, write_stderr};
+use super::output::{Output, counted, end, size, table as aligned, write_stderr};
 use super::{http, login};
 use crate::log::peers::store_report::StoreReport;
 
@@ -88,9 +88,7 @@ pub fn run(args: &ClusterArgs) -> ExitCode {
     let result = match &args.command {
         ClusterCommand::Status { json } => return status(admin, *json || as_json),
         ClusterCommand::Add { address, node_id, no_wait } => add(admin, address, *node_id, !no_wait),
-        ClusterCommand::Remove { id } => {
-            request(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None).map(|_| done(*id, "is not a member"))
-        }
+        ClusterCommand::Remove { id } => remove(admin, *id, as_json),
         ClusterCommand::Maintenance(Maintenance::Enable { id }) => drain(admin, *id),
         ClusterCommand::Maintenance(Maintenance::Disable { id }) => {
             request(admin, "DELETE", &format!("/v1/brokers/{id}/maintenance"), None).map(|_| done(*id, "may lead"))
@@ -205,6 +203,21 @@ fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<O
     }
 }
 
+/// Removes a node. That also succeeds for an id that is not a member, and the JSON is the same in both cases.
+fn remove(admin: &str, id: u64, as_json: bool) -> Result<Output, String> {
+    let lacks_it = |(_, overview): (u16, Value)| {
+        overview["members"].as_array().is_some_and(|all| all.iter().all(|member| member["node_id"] != id))
+    };
+    let state = if as_json {
+        "is not a member"
+    } else if http::look(admin, "/v1/cluster/status").is_ok_and(lacks_it) {
+        "was not a member"
+    } else {
+        "is removed"
+    };
+    request(admin, "DELETE", &format!("/v1/cluster/nodes/{id}"), None).map(|_| done(id, state))
+}
+
 fn drain(admin: &str, id: u64) -> Result<Output, String> {
     request(admin, "PUT", &format!("/v1/brokers/{id}/maintenance"), None)?;
     for _ in 0..DRAIN_POLLS_MAX {
@@ -219,10 +232,10 @@ fn drain(admin: &str, id: u64) -> Result<Output, String> {
 fn progress(member: &Value) -> String {
     match (member["pulling"].as_array(), member["lag"].as_u64()) {
         (Some(pulling), _) => match (pulling[0].as_u64(), pulling[1].as_u64()) {
-            (Some(done), Some(total)) if total > 0 => format!("checkpoint {} of {} MiB", done >> 20, total >> 20),
+            (Some(done), Some(total)) if total > 0 => format!("checkpoint {} of {}", size(done), size(total)),
             _ => "checkpoint".to_owned(),
         },
-        (None, Some(lag)) => format!("{lag} entries behind"),
+        (None, Some(lag)) => format!("{} behind", counted(lag, "entry")),
         (None, None) => String::new(),
     }
 }
@@ -295,6 +308,6 @@ mod tests {
         assert_eq!(lines[0], "cluster x, leader 1, term 3, last 100, committed 99, checkpoint -");
         assert!(lines[2].starts_with("1     leader   closely  90"), "{shown}");
         assert!(lines[3].contains("voter") && lines[3].contains("10 entries behind"), "{shown}");
-        assert!(lines[4].contains("learner") && lines[4].contains("checkpoint 1 of 5 MiB"), "{shown}");
+        assert!(lines[4].contains("learner") && lines[4].contains("checkpoint 1.0 MiB of 5.0 MiB"), "{shown}");
     }
 }

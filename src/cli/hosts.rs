@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::http;
 use super::login::Login;
-use super::output::plain;
+use super::output::{counted, plain};
 
 const LISTENS_WITHIN: Duration = Duration::from_secs(3);
 const SERVES_WITHIN: Duration = Duration::from_secs(20);
@@ -47,7 +47,8 @@ impl Hosts {
     pub fn only(self, host: Option<String>) -> Result<Self, String> {
         let Some(host) = host else { return Ok(self) };
         let found = host.parse().map_or(Some(&host), |at: usize| self.addresses.get(at));
-        let found = found.ok_or(format!("--host {host}: there are {} admin addresses", self.addresses.len()))?;
+        let found =
+            found.ok_or(format!("--host {host}: the list has {}", counted(self.addresses.len(), "admin address")))?;
         Ok(Self { addresses: vec![found.clone()], ..self })
     }
 

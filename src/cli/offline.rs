@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::output::{Output, end, write_stderr};
+use super::output::{Output, counted, end, is_json, size, write_stderr};
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};
@@ -116,7 +116,7 @@ fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
     let mut progress = |so_far: &Verified| {
         if last_report.elapsed() > PROGRESS_EVERY {
             last_report = Instant::now();
-            write_stderr(&format!("{} partitions, {} MiB read\n", so_far.partitions, so_far.bytes >> 20));
+            write_stderr(&format!("{}, {} read\n", counted(so_far.partitions, "partition"), size(so_far.bytes)));
         }
     };
     // One segment can refer to many linked log files. With too few descriptors, its row says so.
@@ -125,7 +125,8 @@ fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
         Ok(verified) => verified,
         Err(error) => return vec![row("partitions", Err(error.to_string()))],
     };
-    let found = format!("{} with {} batches, {} MiB", verified.partitions, verified.batches, verified.bytes >> 20);
+    let bytes = if is_json() { format!("{} MiB", verified.bytes >> 20) } else { size(verified.bytes) };
+    let found = format!("{} with {}, {bytes}", verified.partitions, counted(verified.batches, "batch"));
     let summary = row("partitions", if verified.faults.is_empty() { Ok(found) } else { Err(found) });
     let faults = verified.faults.iter().map(|fault| row("partition", Err(fault.to_string())));
     std::iter::once(summary).chain(faults).collect()
@@ -149,7 +150,7 @@ fn log(disk: &dyn Disk, dir: &Path) -> Result<Vec<Value>, String> {
                 let torn = dump.torn.map(|(bytes, why)| format!(", then {bytes} bytes that are no frame: {why}"));
                 let is_last = at + 1 == files.len();
                 let ok = torn.is_none() || is_last && !dump.is_damaged;
-                (format!("{} frames{}", dump.frames.len(), torn.unwrap_or_default()), ok)
+                (format!("{}{}", counted(dump.frames.len(), "frame"), torn.unwrap_or_default()), ok)
             }
         };
         json!({ "what": format!("log/{}", name.display()), "found": found, "ok": ok })

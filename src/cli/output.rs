@@ -1,9 +1,12 @@
 //! Prints the output of commands, as a table or as JSON.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
+use clap::ArgMatches;
 use serde_json::Value;
 
 use crate::config::escape;
@@ -14,6 +17,21 @@ const CELL_CHARS_MAX: usize = 256;
 const LAST_CELL_CHARS_MAX: usize = 2_000;
 /// A wider cell shifts the rest of its own row, and does not widen its column.
 const COLUMN_CHARS_MAX: usize = 100;
+
+static IS_JSON: OnceLock<bool> = OnceLock::new();
+
+/// Notes whether the command that runs has `--json`.
+pub(super) fn install(matches: &ArgMatches) {
+    match matches.subcommand() {
+        Some((_, below)) => install(below),
+        None => _ = IS_JSON.set(matches!(matches.try_get_one::<bool>("json"), Ok(Some(true)))),
+    }
+}
+
+/// Returns whether the command that runs has `--json`.
+pub(super) fn is_json() -> bool {
+    IS_JSON.get() == Some(&true)
+}
 
 /// The output of a command.
 #[derive(Debug, PartialEq)]
@@ -56,6 +74,25 @@ pub(super) fn plain(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Array(items) => format!("[{}]", items.iter().map(plain).collect::<Vec<_>>().join(" ")),
         other => other.to_string(),
+    }
+}
+
+/// Writes a count with its noun. Under `--json` the noun is always plural, because scripts may match those messages.
+pub(super) fn counted(count: impl Display, noun: &str) -> String {
+    let count = count.to_string();
+    match noun.strip_suffix("ry") {
+        _ if count == "1" && !is_json() => format!("1 {noun}"),
+        Some(stem) => format!("{count} {stem}ries"),
+        None if noun.ends_with("ch") || noun.ends_with('s') => format!("{count} {noun}es"),
+        None => format!("{count} {noun}s"),
+    }
+}
+
+/// Writes a size in the largest unit that it reaches.
+pub(super) fn size(bytes: u64) -> String {
+    match [(1_u64 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter().find(|(unit, _)| bytes >= *unit) {
+        Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit as f64),
+        None => counted(bytes, "byte"),
     }
 }
 
@@ -154,6 +191,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_noun_is_singular_only_after_a_count_of_one() {
+        assert_eq!([0, 1, 21].map(|count| counted(count, "record")), ["0 records", "1 record", "21 records"]);
+        assert_eq!(
+            ["entry", "batch", "address"].map(|noun| counted(2, noun)),
+            ["2 entries", "2 batches", "2 addresses"]
+        );
+    }
+
+    #[test]
+    fn a_size_has_the_largest_unit_that_it_reaches() {
+        assert_eq!(
+            [0, 1_023, 3_584, 1 << 20, 5 << 30].map(size),
+            ["0 bytes", "1023 bytes", "3.5 KiB", "1.0 MiB", "5.0 GiB"]
+        );
+    }
 
     #[test]
     fn cli_rows_render_as_a_table_or_as_json() {

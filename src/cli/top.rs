@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::cluster::table;
-use super::output::write_stdout;
+use super::output::{counted, write_stdout};
 use super::{http, login};
 use crate::config::escape;
 
@@ -75,7 +75,7 @@ fn activity(figures: &Value) -> String {
     let of = |name: &str| figures[name].as_f64().unwrap_or(0.0);
     format!(
         "produced {:.0} records/s, {:.1} MiB/s   fetched {:.0} records/s, {:.1} MiB/s   clients {:.0}\n\
-         transactions {:.0} committed/s, {:.0} aborted/s, {:.0} open   groups behind {:.0} records\n\
+         transactions {:.0} committed/s, {:.0} aborted/s, {:.0} open   groups behind {}\n\
          syncs {:.0}/s of {:.2} ms   disk {:.1} GiB free\n",
         of("produced_records_per_s"),
         of("produced_bytes_per_s") / f64::from(1 << 20),
@@ -85,7 +85,7 @@ fn activity(figures: &Value) -> String {
         of("commits_per_s"),
         of("aborts_per_s"),
         of("open_transactions"),
-        of("group_lag") + of("share_lag"),
+        counted((of("group_lag") + of("share_lag")) as u64, "record"),
         of("syncs_per_s"),
         of("sync_ms"),
         of("disk_free_bytes") / f64::from(1 << 30),

@@ -11,7 +11,7 @@ use super::Broker;
 use super::client::topics::{self, APPEND, DELETE, NewTopic, SET, SUBTRACT, setting, settings};
 use super::client::{Client, check, refusal};
 pub use super::client::{EARLIEST, LATEST, offsets};
-use super::output::{Output, distinct, end, summary};
+use super::output::{Output, counted, distinct, end, summary};
 use super::records::{consume, produce};
 
 /// Where to ask, and what.
@@ -155,7 +155,7 @@ fn create_all(at: &str, names: &[String], new: &NewTopic<'_>, if_not_exists: boo
         if if_not_exists && outcome.code == ResponseError::TopicAlreadyExists.code() {
             return Ok(format!("topic {name} exists already"));
         }
-        outcome.check(name).map(|()| format!("topic {name} has {partitions} partitions"))
+        outcome.check(name).map(|()| format!("topic {name} has {}", counted(partitions, "partition")))
     }))
 }
 
@@ -223,7 +223,7 @@ fn add_partitions(at: &str, names: &[String], more: i32, total: Option<i32>) -> 
         if total != count {
             topics::grow(&mut client, name, total)?.check(name)?;
         }
-        Ok(format!("topic {name} has {total} partitions"))
+        Ok(format!("topic {name} has {}", counted(total, "partition")))
     }))
 }
 

@@ -6,6 +6,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAcces
 use serde_json::{Map, Value};
 use serde_saphyr::DuplicateKeyPolicy::{FirstWins, LastWins};
 
+use crate::cli::output::counted;
 use crate::config::file;
 
 /// The most parts of a key, which bounds the nesting of the file.
@@ -132,7 +133,9 @@ pub(super) fn place<'a>(mut place: &'a mut Value, key: &str) -> Result<&'a mut V
             let (at, len) = (index.unwrap_or(0), list.len());
             list.extend((at == len).then_some(Value::Null));
             *place = list.into();
-            place = place.get_mut(at).ok_or(format!("{key}: the list has {len} items, so the next is [{len}]"))?;
+            place = place
+                .get_mut(at)
+                .ok_or(format!("{key}: the list has {}, so the next is [{len}]", counted(len, "item")))?;
         }
         if index.is_none() {
             if !place.is_object() && !place.is_null() {

@@ -90,7 +90,7 @@ fn cli_produce_reports_what_other_partitions_stored_when_one_refuses_a_batch() {
     let input = format!("bob:{}\nalice:small\n", "x".repeat(2_000));
     let err = refused(&broker, &["topic", "produce", topic.as_str(), "-k", ":"], &input);
     assert!(err.contains("line 1 exceeds max.message.bytes") && err.contains("MessageTooLarge"), "{err}");
-    assert!(err.contains("the 0 records before line 1, and 1 later ones in other partitions"), "{err}");
+    assert!(err.contains("the 0 records before line 1, and 1 later record in other partitions"), "{err}");
     assert_eq!(done(&broker, &["topic", "consume", topic.as_str()], ""), "small\n");
 }
 

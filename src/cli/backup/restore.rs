@@ -13,7 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::source::{Backup, Moment, Source, is_s3};
 use super::{RANGE_COLUMNS, row, runtime};
 use crate::cli::offline::PROGRESS_EVERY;
-use crate::cli::output::{Output, warn, write_stderr};
+use crate::cli::output::{Output, counted, size, warn, write_stderr};
 use crate::cli::records::position::date;
 use crate::disk::{Disk, RealDisk, create_synced, lock_dir};
 use crate::log::archive::backup::outline::Span;
@@ -140,9 +140,9 @@ pub(super) fn run(
         if shown.is_none_or(|(earlier, at)| earlier != phase || at.elapsed() >= PROGRESS_EVERY) {
             shown = Some((phase, Instant::now()));
             write_stderr(&match phase {
-                Phase::Base => format!("base: {} of {} MiB\n", done >> 20, total.div_ceil(1 << 20)),
-                Phase::Log => format!("log: {done} of {total} entries\n"),
-                Phase::Tiered => format!("tiered segments: {} of {} MiB\n", done >> 20, total.div_ceil(1 << 20)),
+                Phase::Base => format!("base: {} of {}\n", size(done), size(total)),
+                Phase::Log => format!("log: {done} of {}\n", counted(total, "entry")),
+                Phase::Tiered => format!("tiered segments: {} of {}\n", size(done), size(total)),
             });
         }
     };
@@ -206,8 +206,8 @@ fn next_steps(args: &RestoreArgs, report: &RestoreReport, store: Option<&Store>)
     let mut serve = format!("katomic serve --data-dir {}", quoted(&args.data_dir.to_string_lossy()));
     let mut settings = "your usual settings";
     if let Some(store) = store {
-        let mib = report.copied_bytes.div_ceil(1 << 20);
-        text += &format!("{mib} MiB of tiered segments are only in {}\n", store.below(cluster).url());
+        let tiered = size(report.copied_bytes);
+        text += &format!("{tiered} of tiered segments are only in {}\n", store.below(cluster).url());
         serve += &format!(" --set {}", quoted(&format!("katomic.store.url={}", store.url())));
         if is_s3(store) {
             settings = "the store's endpoint and credentials, your usual settings";
@@ -239,8 +239,8 @@ pub(super) fn verify(args: &VerifyArgs) -> Result<Output, String> {
     let Verified { partitions, batches, bytes, .. } = verified;
     let mut facts = facts(&backup, &report);
     (facts["partitions"], facts["batches"], facts["bytes"]) = (json!(partitions), json!(batches), json!(bytes));
-    let (mib, tiered_mib) = (bytes.div_ceil(1 << 20), report.copied_bytes.div_ceil(1 << 20));
-    let checked = format!("intact: {batches} batches with {mib} MiB, and {tiered_mib} MiB of tiered segments\n");
+    let (batches, bytes, tiered) = (counted(batches, "batch"), size(bytes), size(report.copied_bytes));
+    let checked = format!("intact: {batches} with {bytes}, and {tiered} of tiered segments\n");
     Ok(Output::Document(summary("verified", &backup, &report) + &checked, facts))
 }
 
@@ -251,12 +251,12 @@ fn check(disk: &dyn Disk, options: &RestoreOptions) -> Result<Verified, String> 
     let mut progress = |so_far: &Verified| {
         if shown.elapsed() >= PROGRESS_EVERY {
             shown = Instant::now();
-            write_stderr(&format!("checked: {} partitions, {} MiB\n", so_far.partitions, so_far.bytes >> 20));
+            write_stderr(&format!("checked: {}, {}\n", counted(so_far.partitions, "partition"), size(so_far.bytes)));
         }
     };
     let verified = segments::verify(disk, &options.segments_dir, &mut progress).map_err(|error| error.to_string())?;
     match verified.faults.first().map(ToString::to_string) {
-        Some(fault) => Err(format!("{} segments are damaged, the first: {fault}", verified.faults.len())),
+        Some(fault) => Err(format!("{}, the first: {fault}", counted(verified.faults.len(), "damaged segment"))),
         None => Ok(verified),
     }
 }

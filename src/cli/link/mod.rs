@@ -10,9 +10,10 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::output::{Output, end, warn};
+use super::output::{Output, counted, end, warn};
 use super::{http, login};
 use crate::state::link::SOURCE;
+use crate::types::acl::REGISTRY_TOPIC;
 
 /// The longest wait of one request for a promotion. The command shows what is missing between two requests.
 const PROMOTE_STEP: Duration = Duration::from_secs(10);
@@ -136,16 +137,18 @@ pub(super) fn run(LinkArgs { admin_addr: address, command }: &LinkArgs) -> ExitC
             (Output::Document(status::describe(&status), status), is_copying_all)
         }),
         LinkCommand::Pause => ask(address, "POST", "/v1/link/pause", None).map(|it| done("The link is paused.", it)),
-        LinkCommand::Resume => ask(address, "POST", "/v1/link/resume", None).map(|it| done("The link is copying.", it)),
+        LinkCommand::Resume => ask(address, "POST", "/v1/link/resume", None).map(|it| done("The link is resumed.", it)),
         LinkCommand::Verify(args) => verify::run(address, args),
         LinkCommand::Promote { timeout, force, dry_run: true } => dry_run(address, *timeout, *force),
         LinkCommand::Promote { timeout, force, .. } => {
             promote(address, Duration::from_secs(timeout.unwrap_or(PROMOTE_SECONDS).into()), *force)
-                .map(|status| done(&status::after_promotion(&status, *force), status))
+                .map(|status| done(&status::after_promotion(&status, *force, may_have_schemas(address)), status))
         }
         LinkCommand::Delete { with_topics } => {
             ask(address, "DELETE", &format!("/v1/link?with_topics={with_topics}"), None).map(|body| match with_topics {
-                true => done(&format!("The link and its {} topics are deleted.", body["deleted_topics"]), body),
+                true => {
+                    done(&format!("The link and its {} are deleted.", counted(&body["deleted_topics"], "topic")), body)
+                }
                 false => done("The link is deleted. Its topics stay.", body),
             })
         }
@@ -169,6 +172,12 @@ fn ask(address: &str, method: &str, path: &str, body: Option<&Value>) -> Result<
 
 fn refusal(status: u16, body: &Value) -> String {
     body["message"].as_str().map_or_else(|| format!("the node answers with status {status}"), str::to_owned)
+}
+
+/// Returns whether the registry's topic is among the mirrors, or the node does not list them.
+fn may_have_schemas(address: &str) -> bool {
+    let mirrors = ask(address, "GET", "/v1/link/mirrors", None).unwrap_or_default();
+    mirrors.as_array().is_none_or(|all| all.iter().any(|mirror| mirror["topic"] == REGISTRY_TOPIC))
 }
 
 /// Creates the link, and says so if the source cannot be used.

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use crate::cli::output::counted;
 use crate::config::escape;
 
 /// Writes a time in its largest unit that gives at least 2.
@@ -26,36 +27,39 @@ fn list(value: &Value) -> Vec<String> {
 /// Returns the text of `katomic link status`.
 pub(super) fn describe(status: &Value) -> String {
     let schemas = if status["schemas"] == true { ", and _schemas" } else { "" };
+    let is_known = !(status["source_cluster_id"].is_null() && status["round_age_ms"].is_null());
+    let is_connecting = status["state"] == "copying" && !is_known && status["mirrors"] == 0;
     let mut lines = vec![
-        ("state", text(&status["state"])),
+        ("state", if is_connecting { "connecting".to_owned() } else { text(&status["state"]) }),
         ("topics", format!("{}{schemas}", text(&status["topics"]))),
         ("groups", text(&status["groups"])),
-        ("mirrors", format!("{} topics, {} partitions", status["mirrors"], status["partitions"])),
+        (
+            "mirrors",
+            format!("{}, {}", counted(&status["mirrors"], "topic"), counted(&status["partitions"], "partition")),
+        ),
     ];
-    lines
-        .extend(status["linked_groups"].as_u64().map(|count| ("readers", format!("{count} groups with offsets here"))));
+    lines.extend(
+        status["linked_groups"].as_u64().map(|count| ("readers", counted(count, "group") + " with offsets here")),
+    );
     lines.extend(Some(("ignored", text(&status["ignored_groups"]))).filter(|(_, pattern)| !pattern.is_empty()));
     if status["state"] != "promoted" {
         let left = status["seconds_left"].as_u64().filter(|seconds| *seconds > 0);
         let left = left.map(|seconds| format!(", about {} left", duration(seconds))).unwrap_or_default();
         let megabytes = status["bytes_per_second"].as_f64().unwrap_or(0.0) / 1e6;
-        let is_known = !(status["source_cluster_id"].is_null() && status["round_age_ms"].is_null());
-        lines.push((
-            "lag",
-            if is_known { format!("{} records{left}", status["lag_records"]) } else { "unknown".into() },
-        ));
-        lines.push(("rate", format!("{} records/s, {megabytes:.1} MB/s", status["records_per_second"])));
+        lines
+            .push(("lag", if is_known { counted(&status["lag_records"], "record") + &left } else { "unknown".into() }));
+        lines.push(("rate", format!("{}/s, {megabytes:.1} MB/s", counted(&status["records_per_second"], "record"))));
         let offsets = age(&status["round_age_ms"]).map(|age| format!("{age} old"));
         lines.push(("offsets", offsets.unwrap_or_else(|| "not copied yet".to_owned())));
     }
     if status["missed_records"] != 0 {
-        lines.push(("missed", format!("{} records that the source deleted first", status["missed_records"])));
+        lines.push(("missed", counted(&status["missed_records"], "record") + " that the source deleted first"));
     }
     if let Some(age) = age(&status["last_error_age_ms"]) {
         lines.push(("last error", format!("{age} ago: {}", text(&status["last_error"]))));
     }
     if status["stopped_partitions"] != 0 {
-        lines.push(("stopped", format!("{} partitions", status["stopped_partitions"])));
+        lines.push(("stopped", counted(&status["stopped_partitions"], "partition")));
     }
     lines.extend(list(&status["review"]["users_without_password"]).into_iter().map(|user| ("no password", user)));
     lines.extend(list(&status["notes"]).into_iter().map(|note| ("note", note)));
@@ -86,9 +90,15 @@ fn omissions(status: &Value) -> Vec<String> {
     sections
 }
 
+/// Corrects a count of one in a line of the node's review, whose JSON always has the plural.
+fn with_singulars(line: String) -> String {
+    let correct = |line: String, noun: &str| line.replacen(&format!(" 1 {noun}s"), &format!(" 1 {noun}"), 1);
+    ["topic", "ACL", "quota", "schema version"].into_iter().fold(format!(" {line}"), correct).split_off(1)
+}
+
 /// Returns the text of `katomic link promote --dry-run`.
 pub(super) fn dry_run(status: &Value) -> String {
-    let mut equal = list(&status["review"]["equal"]);
+    let mut equal: Vec<String> = list(&status["review"]["equal"]).into_iter().map(with_singulars).collect();
     let mut blockers = list(&status["blockers"]);
     let verdict = match blockers.is_empty() {
         _ if status["state"] == "promoted" => "The link is promoted already.",
@@ -97,8 +107,8 @@ pub(super) fn dry_run(status: &Value) -> String {
     };
     if let Some(age) = age(&status["round_age_ms"]).filter(|_| status["stopped_partitions"] == 0) {
         let (partitions, topics, groups) = (&status["partitions"], &status["mirrors"], &status["linked_groups"]);
-        let ends = format!("the ends of {partitions} partitions in {topics} topics");
-        equal.insert(0, format!("{ends}, and the offsets of {groups} groups, as of {age} ago"));
+        let ends = format!("the ends of {} in {}", counted(partitions, "partition"), counted(topics, "topic"));
+        equal.insert(0, format!("{ends}, and the offsets of {}, as of {age} ago", counted(groups, "group")));
     }
     let more: Vec<String> =
         list(&status["review"]["blockers"]).into_iter().filter(|it| !blockers.contains(it)).collect();
@@ -109,9 +119,10 @@ pub(super) fn dry_run(status: &Value) -> String {
 }
 
 /// Returns what the operator must know and do after a promotion.
-pub(super) fn after_promotion(status: &Value, is_forced: bool) -> String {
-    let mut lines =
-        vec![format!("The link is promoted: {} topics are writable, and their groups usable.", status["mirrors"])];
+pub(super) fn after_promotion(status: &Value, is_forced: bool, has_schemas: bool) -> String {
+    let topics = counted(&status["mirrors"], "topic");
+    let (are, their) = if status["mirrors"] == 1 { ("is", "its") } else { ("are", "their") };
+    let mut lines = vec![format!("The link is promoted: {topics} {are} writable, and {their} groups usable.")];
     if is_forced {
         lines.push(match age(&status["round_age_ms"]) {
             Some(age) => format!(
@@ -123,7 +134,8 @@ pub(super) fn after_promotion(status: &Value, is_forced: bool) -> String {
     }
     lines.extend(omissions(status));
     lines.extend(section("Forced despite", &list(&status["review"]["blockers"])));
-    if status["schemas"] == true {
+    // Before the first cycle has ended, the source may have schemas that the link has not seen.
+    if status["schemas"] == true && (has_schemas || status["round_age_ms"].is_null()) {
         lines.push(
             "All services must now use this cluster's schema registry, or two would give out the same ids.".into(),
         );
@@ -137,4 +149,37 @@ pub(super) fn after_promotion(status: &Value, is_forced: bool) -> String {
             .to_owned(),
     );
     lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_link_is_connecting_until_it_has_reached_its_source() {
+        for (state, source, shown) in
+            [("copying", None, "connecting"), ("copying", Some("id"), "copying"), ("paused", None, "paused")]
+        {
+            let text = describe(&json!({ "state": state, "source_cluster_id": source, "mirrors": 0 }));
+            assert!(text.starts_with(&format!("state       {shown}\n")), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_promotion_names_the_registry_unless_a_cycle_has_found_no_schemas() {
+        for (age, has_schemas, is_named) in [(Some(5), true, true), (Some(5), false, false), (None, false, true)] {
+            let text =
+                after_promotion(&json!({ "schemas": true, "mirrors": 1, "round_age_ms": age }), true, has_schemas);
+            assert!(text.contains("1 topic is writable"), "{text}");
+            assert_eq!(text.contains("schema"), is_named, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_dry_run_has_the_singular_after_a_count_of_one() {
+        let text = dry_run(&json!({ "review": { "equal": ["the settings of 1 topics", "1 ACLs", "11 quotas"] } }));
+        assert!(text.starts_with("Equal:\n  the settings of 1 topic\n  1 ACL\n  11 quotas\n"), "{text}");
+    }
 }

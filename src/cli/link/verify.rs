@@ -9,7 +9,7 @@ use clap::Args;
 use super::ask;
 use super::status::duration;
 use crate::cli::login;
-use crate::cli::output::{Output, warn};
+use crate::cli::output::{Output, counted, warn};
 use crate::config::escape;
 use crate::config::security::client::{Credentials, LinkSource};
 use crate::link::source::Source;
@@ -76,16 +76,13 @@ pub(super) fn run(admin_addr: &str, args: &VerifyArgs) -> Result<(Output, bool),
     let found = Comparison::run(clusters, link, source, &mut progress)?;
     let verdict = match found.differences.len() {
         0 => "no difference".to_owned(),
-        1 => "1 difference".to_owned(),
-        count => format!("{count} differences"),
+        count => counted(count, "difference"),
     };
     let lines = found.notes.iter().map(|note| format!("note: {note}")).chain(found.differences.iter().cloned());
     let lines: Vec<String> = lines.map(|line| escape::line(&line) + "\n").collect();
-    let (records, partitions, groups) = (found.records, found.partitions, found.groups);
-    let text = format!(
-        "{}Compared {records} records in {partitions} partitions, and {groups} groups: {verdict}.\n",
-        lines.concat()
-    );
+    let (records, partitions, groups) =
+        (counted(found.records, "record"), counted(found.partitions, "partition"), counted(found.groups, "group"));
+    let text = format!("{}Compared {records} in {partitions}, and {groups}: {verdict}.\n", lines.concat());
     Ok((Output::Document(text, serde_json::json!(found)), found.differences.is_empty()))
 }
 

@@ -14,7 +14,7 @@ use super::printer::{Printer, Render};
 use super::share;
 use crate::cli::client::{Client, End, LATEST, RETRY_AFTER, check, is_transient, offsets, topic_name};
 use crate::cli::group::{self, Committed};
-use crate::cli::output::{Output, distinct, warn};
+use crate::cli::output::{Output, counted, distinct, warn};
 use crate::types::records::aborted::AbortedTransaction;
 use crate::types::records::reader::{RECORD_BYTES_MAX, read_from};
 
@@ -231,7 +231,7 @@ fn cursors(
         }
     }
     if let Some(first) = too_short.first() {
-        let others = format!(", and of {} more partitions", too_short.len() - 1);
+        let others = format!(", and of {}", counted(too_short.len() - 1, "more partition"));
         let message = format!("{first}{}", if too_short.len() > 1 { &others } else { "" });
         if cursors.is_empty() || args.follow {
             return Err(message);

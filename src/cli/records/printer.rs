@@ -2,6 +2,7 @@
 
 use super::decoding::{Decoder, Parts};
 use super::format::{print, print_to_stderr};
+use crate::cli::output::counted;
 use crate::types::records::reader::Record;
 
 /// Decoded text is written once there is this much, because a small fetch can decode to a lot.
@@ -71,7 +72,7 @@ impl<'a, 'b> Printer<'a, 'b> {
 
     /// Joins the result of reading with the printer's own failures.
     pub fn finish(self, read: Result<(), String>) -> Result<(), String> {
-        let undecoded = format!("{} of {} records could not be decoded", self.undecoded, self.count);
+        let undecoded = format!("{} of {} could not be decoded", self.undecoded, counted(self.count, "record"));
         let errors = [self.failure, read.err(), (self.undecoded > 0).then_some(undecoded)];
         errors.into_iter().flatten().reduce(|all, next| format!("{all}; {next}")).map_or(Ok(()), Err)
     }

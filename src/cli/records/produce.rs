@@ -13,7 +13,7 @@ use super::input::{Lines, looks_like_utf16, read_stdin};
 use super::sender::Sender;
 use crate::cli::client::{Client, topics};
 use crate::cli::offline::PROGRESS_EVERY;
-use crate::cli::output::{Output, warn};
+use crate::cli::output::{Output, counted, warn};
 use crate::config::limits::REQUEST_BYTES_MAX;
 use crate::types::records::partitioner::partition_of;
 use crate::types::records::reader::{Record, each_record};
@@ -118,7 +118,7 @@ pub fn produce(at: &str, args: &ProduceArgs, as_json: bool) -> Result<Output, St
         warn(&format!("{count} lines in all {}", oddity.texts().1));
     }
     result.and(printed)?;
-    let summary = format!("{} records written to {}", producer.sender.written, args.name);
+    let summary = format!("{} written to {}", counted(producer.sender.written, "record"), args.name);
     Ok(if args.output_format.is_some() { Output::Nothing } else { Output::Done(summary) })
 }
 
@@ -202,7 +202,7 @@ impl Producer<'_> {
             self.print_acknowledged()?;
             if shows_progress && Instant::now() >= progress_at {
                 progress_at = Instant::now() + PROGRESS_EVERY;
-                warn(&format!("{} records written so far", self.sender.written));
+                warn(&format!("{} written so far", counted(self.sender.written, "record")));
             }
         }
         // An editor saves an empty file as a byte order mark alone.
@@ -216,8 +216,8 @@ impl Producer<'_> {
     /// Writes the lines so far, and returns an error about the next one.
     fn stop(&mut self, why: &str) -> Result<(), String> {
         self.sender.flush()?;
-        let (written, line) = (self.sender.written, self.line + 1);
-        Err(format!("line {line}: {why} (written: the {written} records before line {line})"))
+        let (written, line) = (counted(self.sender.written, "record"), self.line + 1);
+        Err(format!("line {line}: {why} (written: the {written} before line {line})"))
     }
 
     /// Stops if the next line, which has at least this length, cannot be stored.

@@ -14,7 +14,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
 
 use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER, Sent, is_transient, refusal, topic_name};
-use crate::cli::output::warn;
+use crate::cli::output::{counted, warn};
 use crate::types::RecordBatch;
 use crate::types::record_batch::sequence_plus;
 use crate::types::records::reader::each_record;
@@ -306,9 +306,9 @@ impl<'a> Sender<'a> {
     fn with_counts(&self, error: &str) -> String {
         let first = self.waiting.iter().map(|batch| batch.lines[0]).min().unwrap_or(1);
         let (before, written) = (first - 1, self.written);
-        let mut counts = format!("written: the {before} records before line {first}");
+        let mut counts = format!("written: the {} before line {first}", counted(before, "record"));
         if written > before {
-            counts += &format!(", and {} later ones in other partitions", written - before);
+            counts += &format!(", and {} in other partitions", counted(written - before, "later record"));
         }
         match self.waiting.iter().filter(|batch| batch.is_in_doubt).map(|batch| batch.lines.len()).sum() {
             0_usize => format!("{error} ({counts})"),

@@ -160,7 +160,10 @@ fn a_topic_with_one_replica_survives_that_node_and_health_counts_all_voters() {
             assert_eq!(client.ask(&request, 9).unwrap().responses[0].partition_responses[0].error_code, code);
         }
     });
-    katomic(&format!("cluster remove {lost}")).admin(&cluster.node(node).admin).until_ok();
+    let remove = |words: &str| katomic(&format!("cluster remove {words}")).admin(&cluster.node(node).admin).until_ok();
+    assert_eq!(remove("99"), "node 99 was not a member\n");
+    assert!(remove("99 --json").contains("node 99 is not a member"));
+    assert_eq!(remove(&lost.to_string()), format!("node {lost} is removed\n"));
     await_listed(&cluster, node, &three, 2);
     until("its own factor stays valid", || Ask::Set("3").send(&mut cluster.connect(node).unwrap(), &three).is_none());
 }

@@ -26,7 +26,7 @@ fn a_workers_offset_waits_for_its_output_also_in_a_partition_that_was_created_du
     assert!(linked.run("promote --timeout 1").unwrap_err().contains("waits for a transaction"));
     linked.source.data().is_down = true;
     let forced = linked.run("promote --force").unwrap();
-    assert!(forced.contains("The last cycle began") && forced.contains("higher id"), "{forced}");
+    assert!(forced.contains("The last cycle began") && !forced.contains("schema registry"), "{forced}");
     assert_eq!(linked.committed("g", "in"), 1);
 }
 

@@ -61,7 +61,7 @@ fn a_topic_that_is_created_again_on_a_source_with_topic_ids_stops_even_if_its_mi
     command(admin, "resume").unwrap();
     await_status(admin, "stopped", "it was created again on the source");
     assert!(command(admin, "delete").unwrap_err().contains("--with-topics"));
-    assert!(command(admin, "delete --with-topics").unwrap().contains("its 1 topics"));
+    assert!(command(admin, "delete --with-topics").unwrap().contains("its 1 topic are"));
     on_topic(&node, "create");
     assert!(command(admin, CREATE).unwrap_err().contains("exists here already"));
 }
@@ -122,7 +122,8 @@ fn the_registry_serves_copied_schemas_read_only_and_gives_higher_ids_after_the_p
     assert_eq!(registry::register(&http, "b", "b"), 7, "a schema that is known needs no write");
     let refused = registry::decided(&http, "POST /subjects/c/versions", &[], &registry::body("c"));
     assert_eq!(refused.code(), registry::NOT_PERMITTED);
-    linked.run("promote --force").unwrap();
+    let advice = linked.run("promote --force").unwrap();
+    assert!(advice.contains("schema registry") && advice.contains("higher id"), "{advice}");
     let client = &mut linked.node.connect();
     assert!(
         registry::write_tombstone(client) != 0 && client.delete_topic("_schemas") != 0,

@@ -64,7 +64,7 @@ fn an_older_redpanda_is_copied_and_one_that_is_too_old_stops_the_link() {
     linked.await_status("blockers", "has members on the source");
     linked.source.data().group("g").has_members = false;
     linked.run("promote").unwrap();
-    assert!(linked.verify().unwrap().contains("Compared 1 records in 1 partitions, and 1 groups"));
+    assert!(linked.verify().unwrap().contains("Compared 1 record in 1 partition, and 1 group:"));
     linked.run("delete").unwrap();
     linked.source.data().versions = vec![(ApiKey::Metadata, 3)];
     assert!(linked.run("create --topics x --groups x").unwrap_err().contains("too old"));

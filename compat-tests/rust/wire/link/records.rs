@@ -45,7 +45,7 @@ fn batches_keep_their_offsets_and_bytes_and_no_filler_is_served_from_memory_or_f
         }
         assert_eq!(list(&mut client, &name("in"), 0, 6, 4).2, 1, "a search by time passes the first gap");
     }
-    assert!(linked.verify().unwrap().contains("Compared 7 records in 1 partitions"));
+    assert!(linked.verify().unwrap().contains("Compared 7 records in 1 partition,"));
 }
 
 #[test]

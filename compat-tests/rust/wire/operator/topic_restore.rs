@@ -80,6 +80,20 @@ fn a_deleted_tiered_topic_whose_name_was_reused_restores_only_under_another_name
 }
 
 #[test]
+fn a_second_topic_restore_finds_the_deletion_although_the_topic_is_back() {
+    let mut site = Site::filled(&[0], "");
+    site.must("topic create twice -p 1");
+    site.produce("twice", b"before\n");
+    let expected = site.content(0, ("twice", 0));
+    site.delete_topic("twice");
+    site.run("topic restore twice --from store").unwrap();
+    site.produce("twice", b"after\n");
+    let said = site.command("topic restore twice --from store --as old").run().text();
+    assert!(said.contains("twice was deleted at"), "{said}");
+    assert_eq!(site.content(0, ("old", 0)), expected);
+}
+
+#[test]
 fn an_interrupted_topic_restore_blocks_other_clients_until_a_second_run_finishes_it() {
     let mut site = Site::filled(&[0], "");
     site.must("topic create large -p 1");

@@ -88,7 +88,7 @@ fn topic_restore_gives_a_running_share_group_its_start_and_counts_what_repeats()
     let output = node.cli(&["topic", "restore", "jobs", "--from", store]).run();
     assert!(output.err.contains("group reused is of another kind now"), "{}", output.err);
     let out = output.ok();
-    assert!(out.contains("share group g: 2 settled records will be delivered again; 1 owed dead letters"), "{out}");
+    assert!(out.contains("share group g: 2 settled records will be delivered again; 1 owed dead letter "), "{out}");
     assert_eq!(offsets(&worker.take(4)), [2, 3, 4, 5]);
     assert_eq!(node.metric(r#"katomic_share_lost_records_total{group="g"}"#), Some(0.0));
 }

@@ -114,7 +114,8 @@ fn the_link_follows_the_sources_acls_and_quotas_keeps_this_clusters_own_and_list
         "{report}"
     );
     assert_eq!(quotas(&here), [1e6, 2e6, 4e6]);
-    assert!(here.run("acl list").contains("User:ann"));
+    let copied = here.run("acl list");
+    assert!(copied.contains("User:ann") && copied.contains("User:link"), "{copied}");
     here.restart();
     source.run(&format!("{}; {}", acl("delete", "ann"), acl("delete", "own")));
     [("ann", 0.0), ("bob", 5e6), ("own", 0.0)].into_iter().for_each(|(user, rate)| set_quota(&source, user, rate));

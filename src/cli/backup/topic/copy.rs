@@ -18,7 +18,7 @@ use kafka_protocol::messages::{AlterShareGroupOffsetsRequest, GroupId, OffsetCom
 use super::restored::{Content, Queues, Restored};
 use super::{Fallible, Progress};
 use crate::cli::client::{self, Client, Sent, check, is_transient, text, topic_name};
-use crate::cli::output::warn;
+use crate::cli::output::{counted, warn};
 use crate::state::command::OffsetWrite;
 use crate::types::Offset;
 use crate::types::restore::{Answer, RestoreState, Step, TAG};
@@ -59,7 +59,7 @@ impl Target<'_> {
                 if done > most {
                     (most, moved) = (done, Instant::now());
                 }
-                progress.show(|| format!("copied: {most} of {total} offsets"));
+                progress.show(|| format!("copied: {most} of {}", counted(total, "offset")));
             };
             match self.attempt(from, content, stored) {
                 Err(error) if error.is::<Transient>() && moved.elapsed() < RETRY_FOR => {

@@ -7,7 +7,7 @@
 mod copy;
 mod restored;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use super::source::{Backup, Moment, Source};
 use crate::cli::client::topics::{self, DELETE, NewTopic};
 use crate::cli::client::{Client, Outcome};
 use crate::cli::offline::PROGRESS_EVERY;
-use crate::cli::output::{Output, warn, write_stderr};
+use crate::cli::output::{Output, counted, warn, write_stderr};
 use crate::cli::records::{now_ms, position::date};
 use crate::config::escape;
 use crate::disk::{Disk, RealDisk};
@@ -216,9 +216,15 @@ impl RestoreTopicArgs {
     }
 }
 
-/// Returns the topic that is gone and was written to, or else the newest. A choice among several is the operator's.
+/// Returns the topic that was lost and had records, or else the newest. A choice among several is the operator's.
 fn choose(name: &str, topics: &[LastSeen], live: Option<TopicId>) -> Result<LastSeen, String> {
-    let lost: Vec<&LastSeen> = topics.iter().filter(|seen| seen.was_written && Some(seen.id) != live).collect();
+    // A topic that was restored whole appears again with its old id. While it lives, its last deletion counts.
+    let is_restored = topics.iter().any(|seen| Some(seen.id) == live && seen.deleted_ms.is_some());
+    let (mut topics, mut ids) = (topics.to_vec(), BTreeSet::new());
+    topics.retain(|seen| !(is_restored && Some(seen.id) == live && seen.deleted_ms.is_none()));
+    topics.retain(|seen| ids.insert(seen.id));
+    let lost: Vec<&LastSeen> =
+        topics.iter().filter(|seen| seen.was_written && (is_restored || Some(seen.id) != live)).collect();
     if lost.len() < 2 {
         return lost
             .first()
@@ -278,9 +284,11 @@ fn summary(name: &str, from: &Restored, content: &Content, report: &RestoreRepor
     );
     let shared = content.share_groups.iter().map(|(group, queues)| {
         let letters = Some(queues.unwritten_letters).filter(|count| *count > 0);
-        let letters = letters.map(|count| format!("; {count} owed dead letters are not written")).unwrap_or_default();
-        let (group, repeated) = (escape::line(group), queues.repeated_records);
-        format!("share group {group}: {repeated} settled records will be delivered again{letters}\n")
+        let letters = letters
+            .map(|count| format!("; {} will not be written", counted(count, "owed dead letter")))
+            .unwrap_or_default();
+        let (group, repeated) = (escape::line(group), counted(queues.repeated_records, "settled record"));
+        format!("share group {group}: {repeated} will be delivered again{letters}\n")
     });
     let text = [text].into_iter().chain(shared).collect();
     let facts = json!({

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Fallible, Progress};
+use crate::cli::output::counted;
 use crate::disk::Disk;
 use crate::link::cursor::{Cursor, Fetched, Taken};
 use crate::log::offline::restore::segment_options;
@@ -110,7 +111,7 @@ impl Restored {
                     let time_ms = Some(batch.max_timestamp()).filter(|ms| *ms >= 0);
                     content.oldest_ms = content.oldest_ms.into_iter().chain(time_ms).min();
                 }
-                progress.show(|| format!("counting: partition {partition}, {} records", content.records));
+                progress.show(|| format!("counting: partition {partition}, {}", counted(content.records, "record")));
                 Ok(())
             })?;
             for (name, queue, repeated) in queues {

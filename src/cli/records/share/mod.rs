@@ -17,7 +17,7 @@ use super::format::print;
 use super::printer::Printer;
 use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER};
 use crate::cli::group::share::queues;
-use crate::cli::output::{distinct, warn};
+use crate::cli::output::{counted, distinct, warn};
 use crate::types::offset_map::Offsets;
 use crate::types::records::aborted::AbortedFilter;
 use crate::types::records::reader::{RECORD_BYTES_MAX, read_from};
@@ -159,7 +159,7 @@ fn is_at_end(member: &mut Member<'_>, idle_since: Instant) -> Result<bool, Failu
     let withheld: u64 = own.map(|(_, it)| it.lag.saturating_sub(it.locked + it.backing_off)).sum();
     let is_late = idle_since.elapsed() > WITHHELD_FOR;
     if withheld > 0 && is_late {
-        warn(&format!("{withheld} open records are not handed out now; see `katomic group describe`"));
+        warn(&format!("{} cannot be handed out now; see `katomic group describe`", counted(withheld, "open record")));
     }
     Ok(withheld == 0 && member.is_assigned() || is_late)
 }

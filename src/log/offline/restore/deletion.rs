@@ -2,8 +2,6 @@
 //!
 //! It goes back from base to base, and reads the log between two only if the topic is not the same in both.
 
-use std::collections::BTreeSet;
-
 use openraft::EntryPayload;
 use tokio::runtime::Handle;
 
@@ -37,7 +35,7 @@ pub(crate) struct LastSeen {
 /// The result of a search.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
-    /// The topics of that name, newest first.
+    /// The topics of that name, newest first. An id can appear several times.
     pub topics: Vec<LastSeen>,
     /// Why an older part of the backup could not be searched.
     pub error: Option<RestoreError>,
@@ -59,7 +57,8 @@ impl Search<'_> {
         let (mut found, mut later, mut bound) = (Found::default(), None, u64::MAX);
         for base in outline.bases.iter().rev() {
             let searched = self.state(base).and_then(|machine| {
-                let id = self.look(&machine).map(|seen| seen.id);
+                // Unlike the id that clients see, a topic's own id changes when it is deleted and restored.
+                let id = machine.topics().named(self.name).filter(|it| !it.is_being_restored()).map(|it| it.id);
                 let is_same = id.is_some() && id == later;
                 Ok((id, if is_same { Vec::new() } else { self.scan(&outline, (base, machine), bound)? }))
             });
@@ -72,8 +71,6 @@ impl Search<'_> {
                 Err(error) => _ = found.error.get_or_insert(error),
             }
         }
-        let mut ids = BTreeSet::new();
-        found.topics.retain(|seen| ids.insert(seen.id));
         match found.error {
             Some(error) if found.topics.is_empty() => Err(error),
             _ => Ok(found),
