@@ -83,11 +83,11 @@ fn a_deleted_tiered_topic_whose_name_was_reused_restores_only_under_another_name
 fn a_second_topic_restore_finds_the_deletion_although_the_topic_is_back() {
     let mut site = Site::filled(&[0], "");
     site.must("topic create twice -p 1");
-    site.produce("twice", b"before\n");
+    site.produce("twice", b"1\n");
     let expected = site.content(0, ("twice", 0));
     site.delete_topic("twice");
     site.run("topic restore twice --from store").unwrap();
-    site.produce("twice", b"after\n");
+    site.produce("twice", b"2\n");
     let said = site.command("topic restore twice --from store --as old").run().text();
     assert!(said.contains("twice was deleted at"), "{said}");
     assert_eq!(site.content(0, ("old", 0)), expected);
