@@ -128,7 +128,6 @@ fn manual(dir: Option<&PathBuf>) -> Result<output::Output, String> {
 pub fn run() -> std::process::ExitCode {
     let (line, is_start) = serve::check::understood(rpk::as_subcommand(std::env::args_os().collect()));
     let matches = command_line().get_matches_from(&line.words);
-    output::install(&matches);
     if let Err(error) = login::install(&matches) {
         return output::end(Err(error), false);
     }

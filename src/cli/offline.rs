@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::output::{Output, counted, end, is_json, size, write_stderr};
+use super::output::{Output, counted, end, size, write_stderr};
 use crate::disk::{DirLock, Disk, RealDisk, lock_dir};
 use crate::log::offline::{DataDir, NodeFile, OfflineError};
 use crate::segments::{self, Verified};
@@ -125,7 +125,7 @@ fn partitions(disk: &dyn Disk, dir: &Path) -> Vec<Value> {
         Ok(verified) => verified,
         Err(error) => return vec![row("partitions", Err(error.to_string()))],
     };
-    let bytes = if is_json() { format!("{} MiB", verified.bytes >> 20) } else { size(verified.bytes) };
+    let bytes = size(verified.bytes);
     let found = format!("{} with {}, {bytes}", verified.partitions, counted(verified.batches, "batch"));
     let summary = row("partitions", if verified.faults.is_empty() { Ok(found) } else { Err(found) });
     let faults = verified.faults.iter().map(|fault| row("partition", Err(fault.to_string())));

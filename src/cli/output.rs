@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::process::ExitCode;
-use std::sync::OnceLock;
 
-use clap::ArgMatches;
 use serde_json::Value;
 
 use crate::config::escape;
@@ -17,21 +15,6 @@ const CELL_CHARS_MAX: usize = 256;
 const LAST_CELL_CHARS_MAX: usize = 2_000;
 /// A wider cell shifts the rest of its own row, and does not widen its column.
 const COLUMN_CHARS_MAX: usize = 100;
-
-static IS_JSON: OnceLock<bool> = OnceLock::new();
-
-/// Notes whether the command that runs has `--json`.
-pub(super) fn install(matches: &ArgMatches) {
-    match matches.subcommand() {
-        Some((_, below)) => install(below),
-        None => _ = IS_JSON.set(matches!(matches.try_get_one::<bool>("json"), Ok(Some(true)))),
-    }
-}
-
-/// Returns whether the command that runs has `--json`.
-pub(super) fn is_json() -> bool {
-    IS_JSON.get() == Some(&true)
-}
 
 /// The output of a command.
 #[derive(Debug, PartialEq)]
@@ -77,11 +60,11 @@ pub(super) fn plain(value: &Value) -> String {
     }
 }
 
-/// Writes a count with its noun. Under `--json` the noun is always plural, because scripts may match those messages.
+/// Writes a count with its noun.
 pub(super) fn counted(count: impl Display, noun: &str) -> String {
     let count = count.to_string();
     match noun.strip_suffix("ry") {
-        _ if count == "1" && !is_json() => format!("1 {noun}"),
+        _ if count == "1" => format!("1 {noun}"),
         Some(stem) => format!("{count} {stem}ries"),
         None if noun.ends_with("ch") || noun.ends_with('s') => format!("{count} {noun}es"),
         None => format!("{count} {noun}s"),

@@ -36,8 +36,6 @@ fn cli_commands_on_several_topics_report_success_or_failure_per_topic() {
     done(&broker, &["topic", "create", &a, "-p", "2", "-r", "1"], "");
     let said = done(&broker, &["topic", "create", &a, &b, "-p", "1", "--if-not-exists"], "");
     assert_eq!(said, format!("topic {a} exists already; topic {b} has 1 partition\n"));
-    let said = done(&broker, &["topic", "create", &fresh("json"), "-p", "1", "--json"], "");
-    assert!(said.contains("has 1 partitions"), "JSON keeps its wording: {said}");
     assert!(
         refused(&broker, &["topic", "create", &nope, "-c", "x=1", "--if-not-exists"], "").contains("InvalidConfig")
     );
