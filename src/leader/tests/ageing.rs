@@ -3,6 +3,7 @@
 use super::player::Player;
 use crate::leader::request::{Caller, Request};
 use crate::state::Machine;
+use crate::state::archive::{ArchiveChange, BundleId, Row};
 use crate::state::command::link::{LinkAction, LinkChange, Patterns};
 use crate::state::command::{GroupOffsets, NewTopic, OffsetWrite};
 use crate::types::{LogIndex, Offset, TopicId, TopicPartition};
@@ -32,7 +33,11 @@ impl Player {
     }
 
     fn change_link(&mut self, change: LinkChange) {
-        let (_, actions) = self.submit(&Caller::this_node(), Request::Link(change));
+        self.ask_as_this_node(Request::Link(change));
+    }
+
+    fn ask_as_this_node(&mut self, request: Request) {
+        let (_, actions) = self.submit(&Caller::this_node(), request);
         self.keep(&actions);
         while let Some(actions) = self.apply_next() {
             self.keep(&actions);
@@ -201,4 +206,26 @@ fn a_discarded_eviction_is_not_counted() {
     player.age(MINUTE);
     let (_, pressure) = player.leader.budgets(&player.machine);
     assert_eq!((pressure.evicted_transactional_ids, player.machine.transactions().len()), (2, 18));
+}
+
+#[test]
+fn expiry_removes_the_archived_rows_that_a_deleted_topic_has_left() {
+    let mut player = at_level(4);
+    player.run("init -; produce - 0/0 a-0:0+50");
+    player.ask_as_this_node(Request::Archive(ArchiveChange::Begin { nonce: 1 }));
+    let bundle = BundleId { tenure: player.machine.archive().tenure().unwrap(), number: 0 };
+    let row = |base| Row {
+        partition: 0,
+        base: Offset(base),
+        next: Offset(base + 1),
+        position: 0,
+        digest: 0,
+        unstamped_max: None,
+    };
+    let (topic, rows) = (player.machine.topics().named("a").unwrap().id, (0..50).map(row).collect());
+    player.ask_as_this_node(Request::Archive(ArchiveChange::Archived { bundle, len: 10, topic, rows }));
+    player.run("delete a");
+    assert_eq!(player.machine.archive().rows(), 34);
+    player.age(MINUTE);
+    assert_eq!(player.machine.archive().rows(), 0);
 }

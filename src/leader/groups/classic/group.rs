@@ -309,6 +309,10 @@ impl Group {
         if self.is_leader(member_id) {
             self.leader = self.members.keys().next().cloned();
         }
+        if self.members.is_empty() {
+            // An emptied tree keeps its last node, of kilobytes for members, and an abandoned group stays for a week.
+            (self.members, self.static_members, self.pending_sync, self.supported) = Default::default();
+        }
         Some((member, joining))
     }
 

@@ -156,6 +156,10 @@ impl ConsumerGroup {
         for of in member.assigned.keys().chain(member.revoking.keys()) {
             self.owners.remove(of);
         }
+        if self.members.is_empty() {
+            // An emptied tree keeps its last node, of kilobytes for members, and an abandoned group stays for a week.
+            (self.members, self.static_members, self.owners) = Default::default();
+        }
         Some(member)
     }
 
