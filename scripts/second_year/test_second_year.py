@@ -113,8 +113,8 @@ def costs(case, percent):
     found["longest step, ms"] = longest_step_ms(leader)
     found["peak memory, MiB"] = max(memory_mib(node.pid, "VmHWM") for node in old.nodes)
     found["failover, s"] = failover_seconds(old)
-    old.erase()
     say(f"{percent} %: " + "; ".join(f"{name} {value:.2f}" for name, value in found.items()))
+    old.kill()
     return found
 
 

@@ -293,7 +293,7 @@ fn write_past_the_cache(file: &dyn File, slices: &[&[u8]], to: Range<u64>) -> io
 }
 
 /// Splits `slices` after `at` bytes.
-fn split<'a>(slices: &[&'a [u8]], mut at: usize) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
+pub(super) fn split<'a>(slices: &[&'a [u8]], mut at: usize) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
     let (mut front, mut back) = (Vec::new(), Vec::new());
     for slice in slices {
         let (before, behind) = slice.split_at(at.min(slice.len()));

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::files::Files;
+use super::files::{Files, split};
 use super::format::offset_index::read_exact;
 use super::format::segment::{Compacted, Roll, Segment};
 use super::partition::Archived;
@@ -43,6 +43,8 @@ const FORMAT_ARCHIVED: u32 = 5;
 const FORMAT_ABORTED: u32 = 6;
 const HEADER_BYTES: usize = 40;
 const CRC_BYTES: usize = 4;
+/// A manifest reaches the disk in pieces of this size, so a sync of the Raft log waits for at most one of them.
+const PIECE_BYTES: usize = 1 << 20;
 /// The file name of the newest durable manifest.
 pub(super) const NAME: &str = "manifest";
 /// The file name of a manifest that is being written.
@@ -148,10 +150,10 @@ impl Addition {
 
 /// The first section of the file.
 #[derive(Serialize, Deserialize)]
-struct Tables {
+struct Tables<M = Manifest> {
     applied: Option<(LogIndex, Term)>,
     received: bool,
-    manifest: Manifest,
+    manifest: M,
 }
 
 /// A manifest that could not be written.
@@ -175,7 +177,7 @@ pub(super) fn write_to(
     checkpoint: &Checkpoint,
     received: bool,
 ) -> io::Result<u64> {
-    let tables = Tables { applied: checkpoint.applied, received, manifest: manifest.clone() };
+    let tables = Tables { applied: checkpoint.applied, received, manifest };
     let encodes = "plain data without maps encodes into a growing vector";
     let mut tables = postcard::to_stdvec(&tables).expect(encodes);
     let of = |topic: &'_ Topic| topic.partitions.iter().filter_map(|of| Addition::of(topic.id, of)).collect::<Vec<_>>();
@@ -205,8 +207,16 @@ pub(super) fn write_to(
         slices.extend([*section, &checksum[..]]);
     }
     file.set_len(0)?;
-    file.write_all_at(&slices, 0)?;
-    Ok(slices.iter().map(|slice| slice.len() as u64).sum())
+    let len: usize = slices.iter().map(|slice| slice.len()).sum();
+    for position in (0..len).step_by(PIECE_BYTES) {
+        if position > 0 {
+            file.write_back()?;
+        }
+        let (piece, rest) = split(&slices, PIECE_BYTES);
+        file.write_all_at(&piece, position as u64)?;
+        slices = rest;
+    }
+    Ok(len as u64)
 }
 
 /// Writes a manifest and durably makes it the current one. Returns the open file and its length.
@@ -343,4 +353,22 @@ fn decode_tables(bytes: &[u8], format: u32) -> Result<Tables, String> {
         }
     }
     Ok(tables)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::FaultyDisk;
+
+    #[test]
+    fn a_large_manifest_reaches_the_disk_in_pieces_and_loads_whole() {
+        let (disk, dir) = (FaultyDisk::new(1), Path::new("/"));
+        let state: Bytes = (0..2 * PIECE_BYTES).map(|at| (at % 251) as u8).collect();
+        let checkpoint = Checkpoint { applied: None, raft: Bytes::new(), state, received: false, written: None };
+        let file = disk.open(&dir.join(NAME), true).unwrap();
+        let len = write_to(&*file, &Manifest { topics: Vec::new() }, &checkpoint, false).unwrap();
+        let loaded = load(&disk, dir).unwrap().unwrap();
+        assert_eq!((loaded.len, disk.syncs()), (len, 2));
+        assert!(loaded.checkpoint.state == checkpoint.state);
+    }
 }

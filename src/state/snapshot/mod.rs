@@ -121,7 +121,7 @@ impl Extension {
 
 const BODY_AT: usize = 5;
 
-/// Initial buffer size for the encoded state, not counting deduplication keys.
+/// Initial buffer size for the encoded state, not counting the state of clients and deduplication keys.
 const STATE_BYTES: usize = 1 << 16;
 
 impl Machine {
@@ -153,8 +153,9 @@ impl Machine {
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
         let format = self.format();
-        // Reserve space up front, to avoid repeated copies as the buffer grows.
-        let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + self.dedupe.packed_bytes());
+        // A buffer that grows is copied, and so takes twice its memory for a moment. Unused space takes none.
+        let of_clients = (self.group_offsets.bytes() + self.producers.bytes()) / 2 + 2 * self.transactions.name_bytes();
+        let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + of_clients + self.dedupe.packed_bytes());
         head.extend_from_slice(&[format, 0, 0, 0, 0]);
         let storage = &self.transactions.stages.extension.storage;
         let chunked = self.transactions.open_chunks().map(|(_, stage)| (&stage.batches, false));
