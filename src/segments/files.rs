@@ -19,6 +19,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::format::segment::{self, Kind, SegmentName};
+use super::index_tails::{IndexTails, Key};
 use super::linked::Linked;
 use super::partition::Partition;
 use crate::config::limits::{CACHED_AFTER_A_READ_BYTES, SYNC_THREADS_MAX, SYNCS_PER_THREAD, UNCACHED_WRITE_BYTES_MIN};
@@ -32,9 +33,6 @@ const RANGES_MAX: usize = 1_024;
 const WRITTEN_BACK_TOGETHER: usize = 32;
 /// The bytes of a segment after which their write-back starts. A checkpoint finds less than this in each file.
 const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 128 << 10 };
-
-/// Identifies a file. Topic ids are never reused, so a key never refers to another topic's file.
-type Key = (TopicPartition, SegmentName, Kind);
 
 #[derive(Debug, Default)]
 struct Open {
@@ -63,6 +61,7 @@ pub(super) struct Files {
     ranges: Arc<()>,
     /// The log files that hold the bytes of holes.
     pub linked: Linked,
+    pub index_tails: IndexTails,
 }
 
 impl Files {
@@ -70,7 +69,15 @@ impl Files {
     /// to as many more may be open for responses that are being sent.
     pub(super) fn new(disk: Arc<dyn Disk>, dir: PathBuf, open_max: usize) -> Self {
         let linked = Linked::new(disk.clone(), &dir);
-        Self { disk, dir, open_max: open_max.max(8), open: Mutex::default(), ranges: Arc::default(), linked }
+        Self {
+            disk,
+            dir,
+            open_max: open_max.max(8),
+            open: Mutex::default(),
+            ranges: Arc::default(),
+            linked,
+            index_tails: IndexTails::default(),
+        }
     }
 
     /// Returns a permit to send a file range to a client. A slow client can keep an evicted file open, so permits
@@ -135,6 +142,16 @@ impl Files {
         let uses = open.uses;
         // Another thread may have opened the file meanwhile, and written through its descriptor.
         Ok(open.files.entry(key).or_insert((file, uses)).0.clone())
+    }
+
+    /// Returns a file for reading. An index has the entries that are still in memory too.
+    pub(super) fn get_complete(&self, of: &Partition, name: SegmentName, kind: Kind) -> io::Result<Arc<dyn File>> {
+        Ok(self.index_tails.complete((of.id, name, kind), self.get(of, name, kind, false)?))
+    }
+
+    /// Works like [`Files::get_complete`], but without the cache.
+    pub(super) fn open_complete(&self, of: &Partition, name: SegmentName, kind: Kind) -> io::Result<Arc<dyn File>> {
+        Ok(self.index_tails.complete((of.id, name, kind), self.open(of, name, kind, false)?))
     }
 
     /// Returns a file for writing, and keeps a `.log` file open until it is written back.

@@ -19,6 +19,7 @@ mod compaction;
 mod error;
 mod files;
 mod format;
+mod index_tails;
 mod linked;
 mod manifest;
 mod partition;

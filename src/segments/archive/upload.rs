@@ -123,7 +123,7 @@ impl Upload {
             move |source| SegmentError::Io { path, source }
         };
         // Bypass the cache of open files, so that the files that clients use are not evicted.
-        let open = |kind| shared.files.open(&partition, segment.name(), kind, false);
+        let open = |kind| shared.files.open_complete(&partition, segment.name(), kind);
         let mut indexes = Vec::new();
         let both = [
             (Kind::Index, segment.index_len(), segment.index.crc),

@@ -108,7 +108,7 @@ impl<'a> Reading<'a> {
     fn index(&self, kind: Kind) -> io::Result<Arc<dyn File>> {
         match &self.cold {
             Some(archived) => self.shared.open_archived(&self.segment, archived, kind),
-            None => self.shared.files.get(self.partition, self.segment.name(), kind, false),
+            None => self.shared.files.get_complete(self.partition, self.segment.name(), kind),
         }
     }
 

@@ -74,7 +74,8 @@ impl Shared {
         kind: Kind,
     ) -> Result<(), SegmentError> {
         let path = self.files.path(partition, segment.name(), kind);
-        let Err(error) = index_matches(|| self.files.disk().open(&path, false), segment, kind) else { return Ok(()) };
+        let open = || self.files.open_complete(partition, segment.name(), kind);
+        let Err(error) = index_matches(open, segment, kind) else { return Ok(()) };
         if !is_damage(&error) {
             return Err(SegmentError::Io { path, source: error });
         }

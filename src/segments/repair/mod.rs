@@ -236,7 +236,7 @@ impl Repair<'_> {
         let (files, segment) = (&self.shared.files, &self.segment);
         for kind in [Kind::Index, Kind::TimeIndex] {
             let path = files.path(&self.partition, segment.name(), kind);
-            if index_matches(|| files.disk().open(&path, false), segment, kind).is_ok() {
+            if index_matches(|| files.open_complete(&self.partition, segment.name(), kind), segment, kind).is_ok() {
                 continue;
             }
             let (mut counted, mut out) = (Segment::new(segment.base), IndexBytes::default());

@@ -37,3 +37,24 @@ fn gathered_batches_are_readable_at_once_and_are_written_when_idle_or_at_the_clo
     until("all is written", || idle.segments.shared.queue.unwritten_bytes() == 0);
     assert!(files(&idle.disk) == files(&closed.disk));
 }
+
+#[test]
+fn index_entries_are_readable_from_memory_and_reach_their_files_with_the_checkpoint() {
+    let mut world = written(SegmentOptions { tail_bytes_max: 0, ..options() });
+    world.flush();
+    for _ in 0..20 {
+        let appended = vec![world.appended(partition(1, 0), opaque(1, 500, 8))];
+        world.apply(Effects { appended, ..Effects::default() });
+        world.publish();
+    }
+    let shared = world.segments.shared.clone();
+    until("all is written", || shared.queue.unwritten_bytes() == 0);
+    let (of, keys) = (shared.table.read()[&partition(1, 0)].clone(), shared.files.index_tails.keys());
+    assert_eq!(keys.len(), 1, "equal timestamps add nothing to the time index");
+    let check = || keys.iter().for_each(|key| shared.check_index(&of, &of.segment_at(0).unwrap(), key.2).unwrap());
+    check();
+    world.assert_reads_as_expected();
+    world.checkpoint().unwrap();
+    assert_eq!((shared.files.index_tails.keys(), world.segments.damaged_segments()), (Vec::new(), 0));
+    check();
+}

@@ -137,7 +137,7 @@ impl Segments {
         let (shared, len) = (&*self.shared, want.len as usize);
         let partition = shared.table.read().get(&of).cloned().ok_or(TransferError::Gone)?;
         let failed = |source| SegmentError::Io { path: shared.files.path(&partition, name, kind), source };
-        let open = |kind| shared.files.get(&partition, name, kind, false);
+        let open = |kind| shared.files.get_complete(&partition, name, kind);
         // Since the checkpoint was taken, compaction may have replaced the segment, or it may have been evicted. The
         // hold keeps its files in both cases.
         let listed = partition.segment_at(name.base).filter(|segment| segment.name() == name);

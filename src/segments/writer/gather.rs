@@ -9,6 +9,7 @@ use std::ops::RangeBounds;
 use std::sync::atomic::Ordering;
 
 use super::{Stop, Writer};
+use crate::segments::index_tails::Key;
 use crate::segments::partition::TailBatch;
 use crate::types::TopicPartition;
 
@@ -58,6 +59,21 @@ impl Gathered {
 }
 
 impl Writer {
+    /// Writes the entries of an index that are still in memory, unless its topic is deleted.
+    pub(super) fn write_index_tail(&self, key @ (id, name, kind): Key) -> Result<(), Stop> {
+        let files = self.files();
+        if let Some((partition, tail)) = self.partitions.get(&id).zip(files.index_tails.get(key)) {
+            let write = || files.write(partition, name, kind, &[&tail.entries], tail.position);
+            self.retry_no_space(&files.path(partition, name, kind), write)?;
+            files.index_tails.remove(key);
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_index_tails(&self) -> Result<(), Stop> {
+        self.files().index_tails.keys().into_iter().try_for_each(|key| self.write_index_tail(key))
+    }
+
     /// Writes what is due at the end of a round.
     pub(super) fn write_due(&mut self) -> Result<(), Stop> {
         std::mem::take(&mut self.gathered.large).into_iter().try_for_each(|id| self.write_gathered(id..=id))?;

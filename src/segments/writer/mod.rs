@@ -141,7 +141,7 @@ impl Writer {
                 Err(Stop::Failed(failure)) => return self.shared.queue.end(Some(failure), jobs),
             }
         }
-        match self.write_gathered(..) {
+        match self.write_gathered(..).and_then(|()| self.write_index_tails()) {
             Ok(()) => self.shared.queue.end(self.removals.remove_all_unused(&self.shared).err(), None),
             Err(Stop::Closed) => self.shared.queue.end(None, None),
             Err(Stop::Failed(failure)) => self.shared.queue.end(Some(failure), None),
@@ -215,6 +215,7 @@ impl Writer {
                 Job::Flush(done) => {
                     self.write_gathered(..)?;
                     self.try_finish_copies(|_| true)?;
+                    self.write_index_tails()?;
                     self.trim();
                     self.removals.remove_all_unused(&self.shared).map_err(Stop::Failed)?;
                     while self.free_linked_space()? {}
@@ -322,11 +323,12 @@ impl Writer {
             (Kind::Index, &out.index, segment.index_len()),
             (Kind::TimeIndex, &out.time_index, segment.time_index_len()),
         ];
-        for (kind, entries, position) in indexes.into_iter().filter(|(_, entries, _)| !entries.is_empty()) {
-            let name = segment.name();
-            let path = self.files().path(partition, name, kind);
-            self.retry_no_space(&path, || self.files().write(partition, name, kind, &[entries], position))?;
-            if position == 0 {
+        for (kind, entries, position) in indexes {
+            let (key, is_sealed) = ((partition.id, segment.name(), kind), batches.is_empty());
+            if self.files().index_tails.push(key, position, entries) || is_sealed {
+                self.write_index_tail(key)?;
+            }
+            if position == 0 && !entries.is_empty() {
                 self.dirty_folders.insert(partition.id);
             }
         }

@@ -177,6 +177,7 @@ fn remove_segment(shared: &Shared, partition: &Partition, base: i64) -> Result<(
     };
     for kind in Kind::ALL {
         remove_file(shared, &shared.files.path(partition, name, kind))?;
+        shared.files.index_tails.remove((partition.id, name, kind));
     }
     shared.files.forget_segment(partition.id, name);
     shared.files.linked.forget_segment((partition.id, name));
@@ -198,6 +199,7 @@ fn remove_partition(shared: &Shared, partition: &Partition) -> Result<(), String
         shared.files.disk().remove_dir_all(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
     }
     shared.files.forget(partition.id);
+    shared.files.index_tails.remove_partition(partition.id);
     shared.files.linked.forget(|(of, _)| *of == partition.id);
     Ok(())
 }

@@ -25,6 +25,7 @@ pub(super) enum Indexes {
 impl Writer {
     /// Syncs everything that was written since the last call. No batches are written meanwhile.
     pub(super) fn sync(&mut self, indexes: Indexes) -> Result<(), Stop> {
+        self.write_index_tails()?;
         let mut dirty = Vec::new();
         for (id, base) in std::mem::take(&mut self.dirty) {
             let partition = &self.partitions[&id];
@@ -33,16 +34,21 @@ impl Writer {
             let segment = partition.segment_at(base).expect("a dirty segment exists");
             let present = [
                 (Kind::Log, true),
-                (Kind::Index, with_indexes && segment.index.entries > 0),
-                (Kind::TimeIndex, with_indexes && segment.time_index.entries > 0),
+                (Kind::Index, segment.index.entries > 0),
+                (Kind::TimeIndex, segment.time_index.entries > 0),
             ];
             let present = present.into_iter().filter(|(_, present)| *present);
-            dirty.extend(present.map(|(kind, _)| (Arc::clone(partition), segment.name(), kind)));
+            dirty.extend(present.map(|(kind, _)| (Arc::clone(partition), segment.name(), kind, with_indexes)));
         }
         let folders = std::mem::take(&mut self.dirty_folders);
         let folders: Vec<_> = folders.iter().map(|id| self.files().folder(&self.partitions[id])).collect();
         let files = self.files();
-        self.spread(&dirty, |(partition, name, kind)| {
+        self.spread(&dirty, |(partition, name, kind, with_indexes)| {
+            if *kind != Kind::Log && !with_indexes {
+                // The kernel would write all of them in one burst. A missing index is left to the repair.
+                drop(files.get(partition, *name, *kind, false).map(|file| file.begin_write_back(0, 0)));
+                return Ok(());
+            }
             let synced = files.sync(partition, *name, *kind);
             synced.map_err(|error| Stop::Failed(format!("{}: {error}", files.path(partition, *name, *kind).display())))
         })?;

@@ -235,7 +235,7 @@ impl Incoming {
         } else {
             let own = match &plan.seed {
                 // If the local file was deleted meanwhile, the bytes are fetched from the other node.
-                Seed::Own(own, _) => Some(self.segments.shared.files.get(own, plan.segment.name(), plan.kind, false)),
+                Seed::Own(own, _) => Some(self.segments.shared.files.get_complete(own, plan.segment.name(), plan.kind)),
                 Seed::Itself(_) | Seed::Nothing => None,
             };
             let mut here = vec![0; want.len as usize];
