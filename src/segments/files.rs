@@ -33,6 +33,9 @@ const RANGES_MAX: usize = 1_024;
 const WRITTEN_BACK_TOGETHER: usize = 32;
 /// The bytes of a segment after which their write-back starts. A checkpoint finds less than this in each file.
 const WRITE_BACK_BYTES: u64 = if cfg!(test) { 2 << 10 } else { 128 << 10 };
+/// With more dirty files than this, each write is written back at once. The kernel would collect their ends, and write
+/// them in one burst.
+const PARTLY_WRITTEN_BACK_MAX: usize = 64;
 
 #[derive(Debug, Default)]
 struct Open {
@@ -206,7 +209,7 @@ impl Files {
         Ok(())
     }
 
-    /// Writes to a file, creating it if it is missing. For a log file, starts the write-back of completed blocks.
+    /// Writes to a file, creating it if it is missing. For a log file, also starts its write-back.
     pub(super) fn write(
         &self,
         of: &Partition,
@@ -223,10 +226,13 @@ impl Files {
         } else {
             file.write_all_at(slices, position)?;
         }
-        // Partitions that grow at the same rate must not all reach the end of a block together.
-        let shift = u64::from(of.id.partition.unsigned_abs()) * BLOCK_BYTES % WRITE_BACK_BYTES;
-        if let (Kind::Log, Some((from, len))) = (kind, whole_blocks(position + shift, end + shift)) {
-            file.begin_write_back(from.saturating_sub(shift), len.min(from + len - shift));
+        if kind == Kind::Log {
+            let is_crowded = self.open.lock().dirty.len() > PARTLY_WRITTEN_BACK_MAX;
+            if let Some((from, len)) =
+                if is_crowded { Some((position, end - position)) } else { whole_blocks(position, end) }
+            {
+                file.begin_write_back(from, len);
+            }
         }
         Ok(())
     }
@@ -385,6 +391,17 @@ mod tests {
             file.unwrap().read_at(&mut content, 0).unwrap();
             assert_eq!(&content, b"record", "partition {}", partition.id.partition);
         }
+    }
+
+    #[test]
+    fn small_writes_are_written_back_at_once_only_beside_many_dirty_files() {
+        let disk = FaultyDisk::new(1);
+        let (mut files, partitions) = small_cache(&disk);
+        files.open_max = 1_000;
+        for base in 0..PARTLY_WRITTEN_BACK_MAX as i64 + 2 {
+            files.write(&partitions[0], SegmentName::appended(base), Kind::Log, &[b"record"], 0).unwrap();
+        }
+        assert_eq!(disk.write_back_bytes(), 12);
     }
 
     #[test]

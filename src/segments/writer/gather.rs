@@ -9,6 +9,7 @@ use std::ops::RangeBounds;
 use std::sync::atomic::Ordering;
 
 use super::{Stop, Writer};
+use crate::os::Instant;
 use crate::segments::index_tails::Key;
 use crate::segments::partition::TailBatch;
 use crate::types::TopicPartition;
@@ -85,6 +86,17 @@ impl Writer {
             && (turns.next().is_some() || now - since > wait_bytes)
         {
             self.write_gathered(id..=id)?;
+        }
+        Ok(())
+    }
+
+    /// Writes all that has gathered, without holding up the Raft log.
+    pub(super) fn write_for_checkpoint(&mut self) -> Result<(), Stop> {
+        let began = Instant::now();
+        for (done, id) in self.gathered.runs.keys().copied().enumerate().collect::<Vec<_>>() {
+            let started = Instant::now();
+            self.write_gathered(id..=id)?;
+            self.give_way(began, done, started);
         }
         Ok(())
     }

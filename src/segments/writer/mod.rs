@@ -198,7 +198,7 @@ impl Writer {
                     self.delete_after_copies(topic, index)?;
                 }
                 Job::Checkpoint(job) => {
-                    if let Err(stop) = self.write_gathered(..) {
+                    if let Err(stop) = self.write_for_checkpoint() {
                         jobs.push_front(Job::Checkpoint(job));
                         return Err(stop);
                     }

@@ -10,8 +10,8 @@ use crate::segments::format::segment::Kind;
 
 /// The longest time for which syncs take turns with those of the Raft log.
 const SPREAD_MAX: Duration = Duration::from_secs(10);
-/// The syncs after which it shows whether clients are writing.
-const FIRST_SYNCS: usize = if cfg!(test) { 2 } else { 32 };
+/// The steps after which it shows whether clients are writing.
+const FIRST_STEPS: usize = if cfg!(test) { 2 } else { 32 };
 
 /// Which indexes to sync together with the log files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,21 +59,25 @@ impl Writer {
         if self.root_dirty || self.renamed { self.sync_root() } else { Ok(()) }
     }
 
-    /// Runs `sync` for every item. Under a light load it runs one at a time, and leaves the disk to the Raft log for as
-    /// long in between. Without a load, or once batches pile up, it runs the rest on several threads.
+    /// Runs `sync` for every item. Under a light load it runs one at a time, and leaves the disk to the Raft log in
+    /// between. Without a load, or once batches pile up, it runs the rest on several threads.
     fn spread<T: Sync>(&self, all: &[T], sync: impl Fn(&T) -> Result<(), Stop> + Sync) -> Result<(), Stop> {
-        let (began, queue) = (Instant::now(), &self.shared.queue);
+        let began = Instant::now();
         for (done, item) in all.iter().enumerate() {
-            if done >= FIRST_SYNCS && (!queue.has_light_load() || began.elapsed() >= SPREAD_MAX) {
-                return in_parallel(&all[done..], sync);
-            }
             let started = Instant::now();
             sync(item)?;
-            if done >= FIRST_SYNCS {
-                queue.pause(started.elapsed());
+            if !self.give_way(began, done, started) {
+                return in_parallel(&all[done + 1..], sync);
             }
         }
         Ok(())
+    }
+
+    /// Pauses after a step of a checkpoint's work, for twice the step's time. Returns false if the rest must hurry.
+    pub(super) fn give_way(&self, work_began: Instant, step: usize, step_began: Instant) -> bool {
+        let queue = &self.shared.queue;
+        step < FIRST_STEPS
+            || queue.has_light_load() && work_began.elapsed() < SPREAD_MAX && !queue.pause(2 * step_began.elapsed())
     }
 
     pub(super) fn sync_root(&mut self) -> Result<(), Stop> {
