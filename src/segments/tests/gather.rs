@@ -35,6 +35,8 @@ fn gathered_batches_are_readable_at_once_and_are_written_when_idle_or_at_the_clo
     closed.segments.close();
     idle.assert_reads_as_expected();
     until("all is written", || idle.segments.shared.queue.unwritten_bytes() == 0);
+    // Only the newest index entries are left.
+    idle.flush();
     assert!(files(&idle.disk) == files(&closed.disk));
 }
 
