@@ -173,8 +173,8 @@ def shared(stage: Stage, pair: dict[str, Server]) -> None:
         stage.measure(f"readers-{readers}", {label: franz_go(server, flags) for label, server in pair.items()})
 
 
-def measure_steady(stage: Stage, name: str, sides: dict[str, Side]) -> None:
-    seconds = stage.form.steady_stretch * stage.form.duration
+def measure_steady(stage: Stage, name: str, sides: dict[str, Side], share: float = 1) -> None:
+    seconds = share * stage.form.steady_stretch * stage.form.duration
     stage.results.measure(f"3-{name}", sides, stage.form.rounds, seconds / 12, seconds)
 
 
@@ -185,7 +185,8 @@ def steady_spreads(stage: Stage) -> None:
 
 def steady_deletion(stage: Stage) -> None:
     flags = f"-steady {steady.RATE} -delete-mb {stage.form.deleted_mb}"
-    measure_steady(stage, "steady-deletion", {"katomic": steady.on_new_cluster(flags, stage.results.out)})
+    # The files go after the first checkpoint, so half a turn is enough.
+    measure_steady(stage, "steady-deletion", {"katomic": steady.on_new_cluster(flags, stage.results.out)}, 1 / 2)
 
 
 def steady_against_kafka(stage: Stage) -> None:
@@ -195,6 +196,10 @@ def steady_against_kafka(stage: Stage) -> None:
     kafka = Side(server, functools.partial(steady.turn, server, flags, out))
     stage.warm_kafka("steady", kafka, stage.form.first_window)
     measure_steady(stage, "steady-kafka", {"katomic": steady.on_new_cluster(flags, out), "kafka": kafka})
+    sides = {"katomic": franz_go(stage.katomic(Setup(3)), "-bulk 1"), "kafka": franz_go(server, "-bulk 1")}
+    stage.warm_kafka("steady-bulk", sides["kafka"], stage.form.window)
+    # Longer turns would fill the disk, because Kafka keeps a deleted topic's files for a while.
+    measure_steady(stage, "steady-bulk", sides, 1 / 30)
 
 
 def sessions(stage: Stage) -> None:
@@ -220,7 +225,8 @@ def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
 
 def against_baseline(stage: Stage) -> None:
     """Gives two builds the same work. No Kafka runs, because its background threads would blur small differences."""
-    ours, theirs = stage.katomic(Setup(stage.nodes)), stage.katomic(Setup(stage.nodes, 1, binary=stage.form.baseline))
+    ours = stage.katomic(Setup(stage.nodes, 0, ALL_MODES))
+    theirs = stage.katomic(Setup(stage.nodes, 1, ALL_MODES, stage.form.baseline))
     pair: dict[str, Server] = {"katomic": ours, "baseline": theirs}
     for server in pair.values():
         stage.warm_up("the driver", server, ["txn --producers 10", "txn"], stage.form.jvm_warmup / 8)
@@ -229,8 +235,9 @@ def against_baseline(stage: Stage) -> None:
     if stage.nodes == 1:
         stage.compare("baseline-worker", worker("outbox", 5000), pair)
     else:
-        sides = {"katomic": workers(ours, 3)["memory"], "baseline": workers(theirs, 3)["memory"]}
-        stage.results.measure("3-baseline-librdkafka", sides, stage.form.rounds, 0.3, stage.form.duration / 2)
+        for name, records, mode in ("librdkafka", 3, "memory"), ("fused", 128, "fused"):
+            sides = {"katomic": workers(ours, records)[mode], "baseline": workers(theirs, records)[mode]}
+            stage.results.measure(f"3-baseline-{name}", sides, stage.form.rounds, 0.3, stage.form.duration / 2)
     bulk(stage, "baseline-", pair)
 
 

@@ -145,6 +145,7 @@ def steady() -> Iterator[Figure]:
     for metric, title in list(titles.items())[1:]:
         target = 0.3 if "p99" in metric else None
         yield Figure(f"1,000 records a second: {title}", "3-steady-kafka", metric, target=target)
+    yield from beside_bulk("3-steady-bulk", "1 bulk producer")
 
 
 def steady_events(results: Results) -> str:
@@ -203,7 +204,10 @@ def other_kafkas() -> Iterator[Figure]:
 def baseline() -> Iterator[Figure]:
     """The figures of both builds. None should be more than a tenth worse."""
     own = {
-        3: [Figure("librdkafka transaction, p50, ms", "3-baseline-librdkafka", P50)],
+        3: [
+            Figure("librdkafka transaction, p50, ms", "3-baseline-librdkafka", P50),
+            Figure("128 fused records, p50, ms", "3-baseline-fused", P50),
+        ],
         1: [
             *end_to_end("ordered worker at 5,000/s", "1-baseline-worker", "katomic", "baseline"),
             Figure("start after kill -9, s", "1-recovery", "replay_s"),

@@ -1,6 +1,7 @@
 """Measures the schema registry and the HTTP proxy on three nodes, in paired rounds.
 
 The HTTP client sends prepared requests and does not decode records, so the rates are those that the nodes allow.
+`--size baseline=BINARY` compares the proxy with that of another build too.
 """
 
 import base64
@@ -45,8 +46,10 @@ def stored(number: int) -> dict[str, object]:
 
 
 class Bench(Cluster):
-    def __init__(self, case: Case, args: SimpleNamespace) -> None:
-        super().__init__(case, 3, [HTTP, REGISTRY])
+    def __init__(self, case: Case, args: SimpleNamespace, baseline: str = "") -> None:
+        super().__init__(case, 3, [HTTP, REGISTRY], "baseline" if baseline else "node")
+        for node in self.nodes:
+            node.program = [baseline or case.binary]
         self.args, self.numbers = args, itertools.count(args.schemas + 1)
         for node in self.start().nodes:
             await_page(node.registry, "/status/ready")
@@ -119,7 +122,8 @@ class Bench(Cluster):
         count = max(1, round(200 * self.args.seconds))
         paired("registering a new subject, serial", self.args.rounds, self.at_both(partial(self.register, count=count)))
 
-    def proxy(self) -> None:
+    def proxy_sides(self) -> dict[str, dict[str, Callable[[], Figures]]]:
+        """Fills a topic, and returns the sides of each comparison."""
         seconds, batches, size = self.args.seconds, self.args.requests, RECORDS * RECORD_BYTES
         body = {"records": [{"value": base64.b64encode(bytes(RECORD_BYTES)).decode()}] * RECORDS}
 
@@ -144,13 +148,19 @@ class Bench(Cluster):
 
         self.cli("topic", "create", "filled", "--partitions=1")
         self.http(self.leader().http, write("filled") * batches, 0)
-        for title, run in ("fetch, serial", fetch), (f"produce, {IN_FLIGHT} requests in flight", produce):
-            rounds = paired(title, self.args.rounds, {"librdkafka": run, **self.at_both(run)})
-            for side in "leader", "follower":
-                show(f"{side} ÷ librdkafka", (it[side]["requests/s"] / it["librdkafka"]["requests/s"] for it in rounds))
+        runs = {"fetch, serial": fetch, f"produce, {IN_FLIGHT} requests in flight": produce}
+        return {title: {"librdkafka": run, **self.at_both(run)} for title, run in runs.items()}
+
+    def proxy(self) -> None:
+        theirs = Bench(self.case, self.args, self.args.baseline).proxy_sides() if self.args.baseline else {}
+        for title, sides in self.proxy_sides().items():
+            others = {f"baseline's {side}": run for side, run in theirs.get(title, {}).items()}
+            rounds = paired(title, self.args.rounds, sides | others)
+            for side, peer in ("leader", "librdkafka"), ("follower", "librdkafka"), *zip(sides, others, strict=False):
+                show(f"{side} ÷ {peer}", (it[side]["requests/s"] / it[peer]["requests/s"] for it in rounds))
 
 
-@mark.stage("bench-http", rounds=(5, 1), seconds=(1.0, 0.3), schemas=(10_000, 100), requests=(500, 10))
+@mark.stage("bench-http", rounds=(5, 1), seconds=(1.0, 0.3), schemas=(10_000, 100), requests=(500, 10), baseline=("", ""))
 @mark.full
 @mark.profile("release")
 @mark.needs("librdkafka")
