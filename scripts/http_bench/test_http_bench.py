@@ -160,7 +160,7 @@ class Bench(Cluster):
                 show(f"{side} ÷ {peer}", (it[side]["requests/s"] / it[peer]["requests/s"] for it in rounds))
 
 
-@mark.stage("bench-http", rounds=(5, 1), seconds=(1.0, 0.3), schemas=(10_000, 100), requests=(500, 10), baseline=("", ""))
+@mark.stage("bench-http", rounds=(5, 1), seconds=(1.0, 0.3), schemas=(10_000, 100), requests=(500, 10), baseline="")
 @mark.full
 @mark.profile("release")
 @mark.needs("librdkafka")
