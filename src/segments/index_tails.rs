@@ -1,7 +1,7 @@
 //! Keeps the newest entries of the active segments' indexes in memory, until they fill a block or a checkpoint comes.
 //!
-//! Otherwise each written partition has two more dirty files, and the kernel writes all of those in one burst. Whoever
-//! reads the index of an active segment must pass its file through [`IndexTails::complete`].
+//! Otherwise each written partition has two more dirty files, and the kernel writes all of those in one burst.
+//! A reader of the index of an active segment must pass its file through [`IndexTails::complete`].
 
 use std::collections::BTreeMap;
 use std::io;

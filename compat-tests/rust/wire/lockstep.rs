@@ -113,7 +113,7 @@ fn a_lockstep_fetch_held_for_a_commit_returns_the_records_produced_meanwhile() {
             let reader = request(&worker.topic, &[(0, worker.position)]).with_max_wait_ms(LONG_POLL_MS);
             let mut answer = broker.connect().ask(&reader, 11).expect("an answer");
             let records = answer.responses[0].partitions[0].records.take().expect("records");
-            assert_eq!(records_of(records).len(), 2, "nobody else waits for that commit");
+            assert_eq!(records_of(records).len(), 2, "another consumer is not held");
             worker.commit();
             let is_late = began.elapsed() >= 2 * WORK;
             let seen = (worker.receive(), holds(&broker));
