@@ -114,6 +114,7 @@ class Results:
                     row.problems.append(f"dropped {row.stolen} turns for stolen time, {row.races} for the EndTxn race")
             if not waiting:
                 row.rounds.append(done)
+                self.put(name, row)
         for problem in row.problems:
             self.say(f"{name} FAILED: {problem}")
         self.put(name, row)

@@ -223,15 +223,27 @@ def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
     stage.note(f"{prefix}memory", {label: {"mib": server.resident_mib()} for label, server in pair.items()})
 
 
+def transactions_against_baseline(stage: Stage) -> None:
+    """A cluster can be a tenth slower than another of the same build for its whole life, so each turn starts one."""
+
+    def turn(binary: str, workload: str, warmup: float, seconds: float) -> clients.Run:
+        with servers.katomic(Setup(stage.nodes, binary=binary), stage.results.out) as server:
+            return stage.java.run(server, workload, warmup, seconds)
+
+    turn("", "txn --producers 10", 0, stage.form.jvm_warmup / 4)
+    builds = {"katomic": "", "baseline": stage.form.baseline}
+    for producers in PRODUCERS[:2]:
+        workload = f"txn --producers {producers}"
+        sides = {label: Side(Server("", []), functools.partial(turn, it, workload)) for label, it in builds.items()}
+        stage.measure(f"baseline-txn-{producers}", sides)
+
+
 def against_baseline(stage: Stage) -> None:
     """Gives two builds the same work. No Kafka runs, because its background threads would blur small differences."""
+    transactions_against_baseline(stage)
     ours = stage.katomic(Setup(stage.nodes, 0, ALL_MODES))
     theirs = stage.katomic(Setup(stage.nodes, 1, ALL_MODES, stage.form.baseline))
     pair: dict[str, Server] = {"katomic": ours, "baseline": theirs}
-    for server in pair.values():
-        stage.warm_up("the driver", server, ["txn --producers 10", "txn"], stage.form.jvm_warmup / 8)
-    stage.compare("baseline-txn-1", "txn", pair)
-    stage.compare("baseline-txn-10", "txn --producers 10", pair)
     if stage.nodes == 1:
         stage.compare("baseline-worker", worker("outbox", 5000), pair)
     else:
