@@ -891,6 +891,7 @@ def queue_panels() -> list[dict]:
             ("{{group}} retries", fastest("failures")),
             ("{{group}} letters", fastest("letters")),
             ("{{group}} lost", fastest("lost_records")),
+            ("{{group}} dropped", fastest("dropped_records")),
         ),
         graph(
             "Owed letters",

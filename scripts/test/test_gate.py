@@ -21,6 +21,11 @@ def test_sources(line):
     shell(line)
 
 
+@mark.stage("checkers")
+def test_the_dashboards_are_what_their_generator_writes():
+    shell("python3 -B grafana/dashboards.py --check")
+
+
 @mark.stage("build")
 @mark.build
 @CARGO
