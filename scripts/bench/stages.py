@@ -12,6 +12,7 @@ import clients
 import servers
 import steady
 import warmup
+from harness import attempt
 from rounds import Results, Row, Side
 from servers import Katomic, Server, Setup
 
@@ -22,6 +23,7 @@ READERS = {1: 50, 100: 20, 1000: 2}
 # The leader protects a small writer for this many seconds after its last write.
 SMALL_WRITER_SECONDS = 5.3
 SHAPED_MEGABITS = 500
+CODECS = ("lz4", "zstd")
 RATES = {3: (1000, 2500, 5000), 1: (2000, 5000)}
 MODES = ("ordered", "deduplicated", "fused", "restartable", "memory", "logged")
 ALL_MODES = (
@@ -264,6 +266,24 @@ def idle_listeners(stage: Stage) -> None:
     bulk(stage, "listeners-", pair)
 
 
+def single_settings(stage: Stage) -> None:
+    """Measures what full validation costs, and real-time priority with and without other programs on the cores."""
+    default = stage.katomic(Setup(1))
+    unchecked = stage.katomic(Setup(1, 1, ["katomic.produce.validation=uncompressed"]))
+    workloads = {codec: f"produce --size 1KiB --max-bytes 100GB --compression {codec}" for codec in CODECS}
+    stage.warm_up("the driver", default, [*workloads.values(), "txn --producers 10"], stage.form.jvm_warmup / 3)
+    for codec, workload in workloads.items():
+        stage.compare(f"validation-{codec}", workload, {"katomic": default, "unchecked": unchecked})
+    if attempt("chrt", "--fifo", 1, "true").returncode:
+        raise SystemExit("real-time priority needs root, or `ulimit -r 1`")
+    realtime = stage.katomic(Setup(1, 2, ["katomic.threads.realtime=true"]))
+    pair: dict[str, Server] = {"katomic": realtime, "default": default}
+    stage.compare("realtime-txn-10", "txn --producers 10", pair)
+    for number in range(2 * len(os.sched_getaffinity(0))):
+        realtime.cluster.case.spawn(f"busy-{number}", ["sha1sum", "/dev/zero"])
+    stage.compare("realtime-busy", "txn", pair)
+
+
 def against_floor(stage: Stage) -> None:
     ours, floor = stage.katomic(Setup(stage.nodes)), stage.stack.enter_context(servers.floor(stage.nodes))
     stage.warm_up(
@@ -411,11 +431,12 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "checks"): checks,
     (1, "recovery"): recovery,
     (1, "flat"): flat,
+    (1, "settings"): single_settings,
     (3, "listeners"): idle_listeners,
     (3, "baseline"): against_baseline,
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
-# "shared" is a part of "tuned", "shaped" needs root, and the steady stages take two hours.
-ON_REQUEST = ("baseline", "listeners", "shared", "shaped", "steady", "steady-deletion", "steady-kafka")
+# "shared" is a part of "tuned", "settings" and "shaped" need root, and the steady stages take two hours.
+ON_REQUEST = ("baseline", "listeners", "settings", "shared", "shaped", "steady", "steady-deletion", "steady-kafka")
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

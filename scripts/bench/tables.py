@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from rounds import Results, Row
-from stages import BULK_PRODUCERS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
+from stages import BULK_PRODUCERS, CODECS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
 from steady import SPREADS
 
 NAMES = {
@@ -18,6 +18,8 @@ NAMES = {
     "java": "Java transactions",
     "small": "alone",
     "bulk": "alone",
+    "unchecked": "`uncompressed`",
+    "default": "normal priority",
     "narrow": "4 partitions",
     "12": "12 partitions",
     "little": "a nearly empty node",
@@ -34,6 +36,14 @@ CLIENTS = {
     "logged": "librdkafka, logged transaction",
 }
 P50, P99 = "commit_p50_ms", "commit_p99_ms"
+STEADY_TITLES = {
+    "write_p50_ms": "small write p50, ms",
+    "write_p99_ms": "small write p99, ms",
+    "write_p999_ms": "small write p99.9, ms",
+    "write_max_ms": "small write maximum, ms",
+    "cores": "server cores",
+    "disk_writes": "disk writes a second",
+}
 HIGHER_IS_BETTER = ("tps", "mb_per_s")
 
 
@@ -80,8 +90,11 @@ def line(row: Row, figure: Figure) -> list[str]:
 
 def comparisons(results: Results, figures: Iterable[Figure]) -> str:
     rows = ((results.get(figure.row), figure) for figure in figures)
-    lines = (line(row, figure) for row, figure in rows if row.ratios(figure.ours, figure.peer, figure.metric))
-    return table("measurement | Katomic | compared with | ratio | target | server CPU, µs", lines)
+    lines = [line(row, figure) for row, figure in rows if row.ratios(figure.ours, figure.peer, figure.metric)]
+    head = "measurement | Katomic | compared with | ratio | target"
+    if any(cells[-1] for cells in lines):
+        return table(f"{head} | server CPU, µs", lines)
+    return table(head, (cells[:-1] for cells in lines))
 
 
 def transactions(row: str, peer: str, targets: tuple[float | None, ...] = (None, None, None)) -> Iterator[Figure]:
@@ -132,20 +145,18 @@ def shared() -> Iterator[Figure]:
 
 
 def steady() -> Iterator[Figure]:
-    tail = {"write_p50_ms": "p50", "write_p99_ms": "p99", "write_p999_ms": "p99.9", "write_max_ms": "maximum"}
-    titles = {"disk_writes": "disk writes a second", "cores": "server cores"}
-    titles |= {metric: f"small write {name}, ms" for metric, name in tail.items()}
     targets: dict[int, dict[str, float]] = {
         1000: {"disk_writes": 2, "cores": 1.4, "write_p50_ms": 1.3, "write_p99_ms": 1.3},
         10_000: {"disk_writes": 4},
     }
     for count, limits in targets.items():
-        for metric, title in titles.items():
+        for metric, title in STEADY_TITLES.items():
             yield Figure(f"{count:,} partitions: {title}", "3-steady", metric, "12", limits.get(metric), str(count))
-    for metric, title in list(titles.items())[1:]:
-        target = 0.3 if "p99" in metric else None
-        yield Figure(f"1,000 records a second: {title}", "3-steady-kafka", metric, target=target)
-    yield from beside_bulk("3-steady-bulk", "1 bulk producer")
+
+
+def steady_against_kafka() -> Iterator[Figure]:
+    for metric, title in STEADY_TITLES.items():
+        yield Figure(title, "3-steady-kafka", metric, target=0.3 if "p99" in metric else None)
 
 
 def steady_events(results: Results) -> str:
@@ -193,6 +204,17 @@ def listeners() -> Iterator[Figure]:
     for figure in (*transactions("3-listeners", "closed"), *bulk("3-listeners")):
         target = 0.97 if figure.metric in HIGHER_IS_BETTER else 1.03
         yield Figure(figure.title, figure.row, figure.metric, "closed", target)
+
+
+def validation() -> Iterator[Figure]:
+    for codec in CODECS:
+        yield Figure(f"produce 1 KiB records with {codec}, MB/s", f"1-validation-{codec}", "mb_per_s", "unchecked")
+
+
+def realtime() -> Iterator[Figure]:
+    yield Figure("beside busy processes: commit p50, ms", "1-realtime-busy", P50, "default")
+    yield Figure("beside busy processes: commit p99, ms", "1-realtime-busy", P99, "default")
+    yield Figure("without them: 10 producers, transactions/s", "1-realtime-txn-10", "tps", "default")
 
 
 def other_kafkas() -> Iterator[Figure]:
@@ -263,12 +285,16 @@ def all_tables(results: Results) -> dict[str, str]:
         "shared": comparisons(results, shared()),
         "shaped": comparisons(results, beside_bulk("3-shaped", f"{SHAPED_MEGABITS} Mbit/s")),
         "steady": comparisons(results, steady()),
+        "steady-kafka": comparisons(results, steady_against_kafka()),
+        "steady-bulk": comparisons(results, beside_bulk("3-steady-bulk", "1 bulk producer")),
         "steady-events": steady_events(results),
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
         "one-round": comparisons(results, one_round()),
         "send-order": comparisons(results, send_order()),
         "listeners": comparisons(results, listeners()),
+        "validation": comparisons(results, validation()),
+        "realtime": comparisons(results, realtime()),
         "one-node": comparisons(results, one_node()),
         "other-kafkas": comparisons(results, other_kafkas()),
         "baseline": comparisons(results, baseline()),

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -76,6 +78,13 @@ func connect(more ...kgo.Opt) *kgo.Client {
 		kgo.ProducerBatchCompression(kgo.NoCompression()),
 	}
 	return must(kgo.NewClient(append(options, more...)...))
+}
+
+// Creates a topic. Its name is unique, so TOPIC_ALREADY_EXISTS means that a repeated request had already succeeded.
+func (r *run) create(admin *kadm.Client, topic string, partitions int, configs map[string]*string) {
+	if _, err := admin.CreateTopic(r.ctx, int32(partitions), -1, configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+		must(0, err)
+	}
 }
 
 func (r *run) flood() {
@@ -159,8 +168,8 @@ func main() {
 	r := &run{ctx: ctx, topic: fmt.Sprintf("shared-%x", started.UnixNano())}
 	writer := connect(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	admin := kadm.NewClient(writer)
-	must(admin.CreateTopic(ctx, int32(*partitions), -1, nil, r.topic))
-	must(admin.CreateTopic(ctx, 6, -1, nil, r.topic+".bulk"))
+	r.create(admin, r.topic, *partitions, nil)
+	r.create(admin, r.topic+".bulk", 6, nil)
 	var clients sync.WaitGroup
 	r.fill()
 	topics := append(r.startSteady(admin, &clients), r.topic, r.topic+".bulk")

@@ -25,8 +25,8 @@ func (r *run) startSteady(admin *kadm.Client, clients *sync.WaitGroup) []string 
 		return nil
 	}
 	topics, size := []string{r.topic + ".spread", r.topic + ".short"}, kadm.StringPtr("4000000")
-	must(admin.CreateTopic(r.ctx, int32(*spread), -1, nil, topics[0]))
-	must(admin.CreateTopic(r.ctx, 1, -1, map[string]*string{"segment.bytes": size, "retention.bytes": size}, topics[1]))
+	r.create(admin, topics[0], *spread, nil)
+	r.create(admin, topics[1], 1, map[string]*string{"segment.bytes": size, "retention.bytes": size})
 	producer := must(kgo.NewClient(kgo.SeedBrokers(strings.Split(*bootstrap, ",")...), kgo.UnknownTopicRetries(-1)))
 	noise := make([]byte, 1_000_000)
 	must(rand.Read(noise))
