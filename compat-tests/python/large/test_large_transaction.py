@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from types import SimpleNamespace
 
 import harness
@@ -170,14 +171,23 @@ def write_large(cluster: Cluster, pool: ThreadPoolExecutor, records: int, size: 
         cluster.restart(leader)
 
 
+def end_offset(consumer: Consumer, topic: str, partition: int) -> int:
+    watermarks = partial(consumer.get_watermark_offsets, TopicPartition(topic, partition), 30)
+    return until("the partition's end offset", watermarks, PATIENCE, 0.2, ignore=(KafkaException,))[1]
+
+
 def read_all(bootstrap: str, topic: str, partitions: range) -> Iterator[Message]:
-    """Yields the records of the partitions up to the end that each has when the consumer first gets there."""
+    """Yields the records of the partitions, at least up to the end that each has now.
+
+    librdkafka reports an end only after an empty Fetch response, which a partition with a busy writer never gets.
+    """
     config = {"bootstrap.servers": bootstrap, "group.id": "check", "enable.auto.commit": False, "log_level": 0}
     consumer = Consumer({**config, "enable.partition.eof": True, "check.crcs": True, "fetch.queue.backoff.ms": 10})
     consumer.assign([TopicPartition(topic, partition, 0) for partition in partitions])
     unfinished: set[int | None] = set(partitions)
     progressed = time.monotonic()
     with contextlib.closing(consumer):
+        ends = {partition: end_offset(consumer, topic, partition) for partition in partitions}
         while unfinished:
             if time.monotonic() - progressed > PATIENCE:
                 raise Failure(f"partitions {unfinished} of {topic} cannot be read to their end")
@@ -186,6 +196,8 @@ def read_all(bootstrap: str, topic: str, partitions: range) -> Iterator[Message]
                 if error is None:
                     progressed = time.monotonic()
                     yield message
+                    if message.offset() >= ends[message.partition()]:
+                        unfinished.discard(message.partition())
                 elif error.code() == KafkaError._PARTITION_EOF:
                     unfinished.discard(message.partition())
                 elif error.code() == KafkaError._BAD_MSG:
