@@ -4,7 +4,8 @@
 //! reacts to it, even where another code would describe the cause better. See `docs/protocol.md` for transactions.
 
 use kafka_protocol::error::ResponseError as E;
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{self as m, ApiKey};
+use kafka_protocol::protocol::StrBytes;
 
 use super::catalog::{Role, role};
 use super::{metrics, spans};
@@ -30,6 +31,85 @@ pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
     spans::note_error(error.code());
     error.code()
+}
+
+/// Returns the message for an error of which the handler knows only the code. It names no resource, so a denial reveals
+/// nothing, and a response with many errors stays small.
+pub(super) fn reason(code: i16) -> Option<StrBytes> {
+    Some(StrBytes::from_static_str(match E::try_from_code(code)? {
+        E::TopicAuthorizationFailed => "The ACLs deny this operation on a topic.",
+        E::GroupAuthorizationFailed => "The ACLs deny this operation on the group.",
+        E::ClusterAuthorizationFailed => "The ACLs deny this operation on the cluster.",
+        E::TransactionalIdAuthorizationFailed => "The transactional id is missing, or the ACLs deny its use.",
+        E::IllegalSaslState => "No SASL handshake has begun a login on this connection.",
+        E::NotLeaderOrFollower | E::NotCoordinator | E::NotController => "This node does not serve as the leader.",
+        E::CoordinatorNotAvailable => "No leader is known, or the leader's disk is full.",
+        E::CoordinatorLoadInProgress => "The leader is new or overloaded, or the group is not ready yet.",
+        E::NotEnoughReplicas => "The leader cannot take the write yet, and has stored nothing.",
+        E::KafkaStorageError => "The leader is overloaded, or cannot use its storage.",
+        E::RequestTimedOut => "The request did not finish in time, and may still take effect.",
+        E::ElectionNotNeeded => "The partition already has the leader that this election would choose.",
+        E::UnknownTopicOrPartition => "The topic or partition does not exist.",
+        E::UnknownTopicId => "No topic has this id.",
+        E::InvalidTopicException => "The topic is internal and read-only, or its name is invalid.",
+        E::InvalidGroupId => "The group id is empty or too long.",
+        E::UnknownMemberId => "The group has no such member. It may have left, or its session may have expired.",
+        E::FencedMemberEpoch => "The member epoch is not the current one. The member must rejoin.",
+        E::FencedInstanceId => "Another member has taken over this group.instance.id.",
+        E::UnreleasedInstanceId => "Another member still uses this group.instance.id.",
+        E::InvalidRecordState => "The member has no lock on the record. The lock may have expired.",
+        E::InvalidRequest => "The request has a value that is out of range, out of order or too large.",
+        // The name of any other error is all that is known.
+        other => return Some(StrBytes::from_string(other.to_string())),
+    }))
+}
+
+/// A response, or a part of one, that has an error message beside its error code.
+pub(super) trait WithError {
+    /// Sets the code, and its [`reason`] as the message. Versions without a message leave it out.
+    fn with_error(self, code: i16) -> Self;
+}
+
+macro_rules! with_error {
+    ($($part:ty,)*) => {
+        $(impl WithError for $part {
+            fn with_error(self, code: i16) -> Self {
+                self.with_error_code(code).with_error_message(reason(code))
+            }
+        })*
+    };
+}
+
+// DescribeGroups is missing because its older versions cannot be encoded with a message.
+with_error! {
+    m::AddRaftVoterResponse,
+    m::AlterPartitionReassignmentsResponse,
+    m::AlterShareGroupOffsetsResponse,
+    m::ConsumerGroupHeartbeatResponse,
+    m::DeleteShareGroupOffsetsResponse,
+    m::DescribeAclsResponse,
+    m::DescribeClientQuotasResponse,
+    m::DescribeQuorumResponse,
+    m::DescribeUserScramCredentialsResponse,
+    m::FindCoordinatorResponse,
+    m::ListPartitionReassignmentsResponse,
+    m::RemoveRaftVoterResponse,
+    m::SaslAuthenticateResponse,
+    m::ShareGroupHeartbeatResponse,
+    m::alter_client_quotas_response::EntryData,
+    m::alter_share_group_offsets_response::AlterShareGroupOffsetsResponsePartition,
+    m::alter_user_scram_credentials_response::AlterUserScramCredentialsResult,
+    m::consumer_group_describe_response::DescribedGroup,
+    m::create_acls_response::AclCreationResult,
+    m::create_partitions_response::CreatePartitionsTopicResult,
+    m::delete_acls_response::DeleteAclsFilterResult,
+    m::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic,
+    m::delete_topics_response::DeletableTopicResult,
+    m::describe_producers_response::PartitionResponse,
+    m::describe_quorum_response::PartitionData,
+    m::elect_leaders_response::PartitionResult,
+    m::find_coordinator_response::Coordinator,
+    m::share_group_describe_response::DescribedGroup,
 }
 
 /// Chooses the error for a refusal. Three choices follow from how clients behave:

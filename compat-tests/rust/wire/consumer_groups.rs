@@ -360,3 +360,37 @@ fn a_group_accepts_classic_and_consumer_protocol_members_together() {
     let alone = client.ask(&members::join(&group, "consumer", &metadata, &classic), 9).expect("an answer");
     assert_eq!((alone.error_code, &alone.leader, alone.members.len()), (0, &classic, 1));
 }
+
+#[test]
+fn a_join_that_a_custom_assignor_prevents_says_so() {
+    let broker = Broker::start();
+    let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
+    let classic = members::first_member(&mut client, &group, "consumer", &subscription(&[&topic]), None);
+    let plain = members::assignment_of(&topic, &[0]);
+    let with_user_data = [&plain[..plain.len() - 4], &[0, 0, 0, 1, 7][..]].concat();
+    assert_eq!(client.ask(&members::sync_of(&group, 1, &classic, &with_user_data), 5).unwrap().error_code, 0);
+    let refused = client.ask(&Member::new(&group, uuid::Uuid::nil()).joining(&topic), 1).unwrap();
+    assert_eq!(refused.error_code, 69, "GROUP_ID_NOT_FOUND");
+    assert!(refused.error_message.unwrap().contains("custom assignor"));
+}
+
+#[test]
+fn a_join_to_a_group_of_another_type_says_so() {
+    let broker = Broker::start();
+    let (topic, shared, consumed, mut client) = (broker.topic(1), group(), group(), broker.connect());
+    let share_join = |group: &m::GroupId| {
+        let request = m::ShareGroupHeartbeatRequest::default().with_group_id(group.clone());
+        request.with_member_id(fresh("member")).with_subscribed_topic_names(Some(vec![topic.clone()]))
+    };
+    until("the share group exists", || client.ask(&share_join(&shared), 1).unwrap().error_code == 0);
+    let refused = client.ask(&Member::new(&shared, uuid::Uuid::nil()).joining(&topic), 1).unwrap();
+    assert_eq!(refused.error_code, 69, "GROUP_ID_NOT_FOUND");
+    assert!(refused.error_message.unwrap().contains("not a consumer group"));
+
+    let member = Member::join(&mut client, &consumed, (&topic, broker.topic_id(&topic)));
+    let refused = client.ask(&share_join(&consumed), 1).unwrap();
+    assert_eq!(refused.error_code, 69, "GROUP_ID_NOT_FOUND");
+    assert!(refused.error_message.unwrap().contains("not a share group"));
+    let fenced = client.ask(&member.beat().with_member_epoch(member.epoch + 9), 1).unwrap();
+    assert!(fenced.error_message.unwrap().contains("member epoch"));
+}

@@ -211,14 +211,13 @@ fn a_fetch_of_an_unknown_and_an_idle_partition_still_waits_its_max_wait() {
 }
 
 #[test]
-fn fetching_a_zstd_topic_before_v10_gets_unsupported_compression_type() {
+fn a_zstd_topic_is_served_to_every_fetch_version() {
     let broker = Broker::start();
-    let mut client = broker.connect();
-    for (codec, expected) in [("zstd", [76, 76, 0]), ("lz4", [0, 0, 0])] {
-        let topic = broker.topic_with(1, &[("compression.type", codec)]);
-        assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
-        let parts = [4, 9, 10].map(|version| client.fetch(&request(&topic, &[(0, 0)]), version));
-        assert_eq!(parts.each_ref().map(|part| part.error_code), expected, "{codec}");
-        assert!(parts.into_iter().all(|part| part.records.unwrap_or_default().is_empty() == (part.error_code != 0)));
+    let (topic, mut client) = (broker.topic_with(1, &[("compression.type", "zstd")]), broker.connect());
+    assert_eq!(client.produce(&topic, batch(NO_PID, -1, &["a"])).error_code, 0);
+    for version in 4..=12 {
+        let part = client.fetch(&request(&topic, &[(0, 0)]), version);
+        assert_eq!(part.error_code, 0, "v{version}");
+        assert_eq!(records_of(part.records.unwrap()), [(0, "a".to_owned())], "v{version}");
     }
 }

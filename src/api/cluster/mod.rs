@@ -126,14 +126,14 @@ fn coordinators(request: &FindCoordinatorRequest, view: &View, version: i16) -> 
 
 fn coordinator(key: StrBytes, key_type: i8, view: &View) -> Coordinator {
     let out = Coordinator::default().with_key(key);
-    let refuse = |out: Coordinator, error: E, message: Option<String>| {
+    let refuse = |out: Coordinator, error: E, message: String| {
         out.with_error_code(told(error, ApiKey::FindCoordinator))
-            .with_error_message(message.map(StrBytes::from_string))
+            .with_error_message(Some(StrBytes::from_string(message)))
             .with_node_id(BrokerId(-1))
             .with_port(-1)
     };
     if !matches!(key_type, GROUP | TRANSACTION) {
-        return refuse(out, E::InvalidRequest, Some(format!("Unsupported coordinator type {key_type}")));
+        return refuse(out, E::InvalidRequest, format!("Unsupported coordinator type {key_type}"));
     }
     match view.leader() {
         Some(member) => out
@@ -141,7 +141,7 @@ fn coordinator(key: StrBytes, key_type: i8, view: &View) -> Coordinator {
             .with_node_id(id(member.node_id))
             .with_host(StrBytes::from_string(member.host.clone()))
             .with_port(i32::from(member.port)),
-        None => refuse(out, E::CoordinatorNotAvailable, None),
+        None => refuse(out, E::CoordinatorNotAvailable, "No leader is known.".to_owned()),
     }
 }
 

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::context::wall_clock_ms;
-use crate::api::errors::{self, told};
+use crate::api::errors::{self, WithError, told};
 use crate::api::view::id;
 use crate::api::{Call, Encoded, Malformed, Reply, encode};
 use crate::log::cluster::leader_transfer::TransferError;
@@ -56,7 +56,7 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
         return Ok(Reply::now(&quorum, version));
     };
     let code = errors::code(refusal, ApiKey::DescribeQuorum, version, call.caller);
-    let refused = DescribeQuorumResponse::default().with_error_code(code);
+    let refused = DescribeQuorumResponse::default().with_error(code);
     Ok(Reply::now(&refused, version))
 }
 
@@ -69,7 +69,7 @@ fn quorum(request: &DescribeQuorumRequest, status: &LogStatus, version: i16, now
             if requested.topic_name.as_str() == METADATA_LOG && index == 0 {
                 described(out, status, version, now_ms)
             } else {
-                out.with_error_code(told(E::UnknownTopicOrPartition, ApiKey::DescribeQuorum))
+                out.with_error(told(E::UnknownTopicOrPartition, ApiKey::DescribeQuorum))
             }
         };
         let once =
@@ -204,12 +204,13 @@ fn requested_partitions(request: &ElectLeadersRequest, machine: &Machine) -> Req
 fn elected(requested: RequestedPartitions, whole: i16, failed: Option<(i16, Option<String>)>, version: i16) -> Encoded {
     let partition = |(number, exists): (i32, bool)| {
         let (code, message) = match &failed {
-            _ if whole != 0 => (whole, None),
+            _ if whole != 0 => (whole, failed.as_ref().and_then(|(_, message)| message.clone())),
             _ if !exists => (told(E::UnknownTopicOrPartition, ApiKey::ElectLeaders), None),
             Some((code, message)) => (*code, message.clone()),
             None => (0, None),
         };
-        PartitionResult::default().with_partition_id(number).with_error_code(code).with_error_message(message.map(text))
+        let message = message.map(text).or_else(|| errors::reason(code));
+        PartitionResult::default().with_partition_id(number).with_error_code(code).with_error_message(message)
     };
     let topic = |(name, partitions): (TopicName, Vec<(i32, bool)>)| {
         let results = partitions.into_iter().map(partition).collect();

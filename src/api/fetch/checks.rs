@@ -17,10 +17,7 @@ use crate::read::{FetchPartition, Isolation};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::acl::Operation;
-use crate::types::{TopicId, TopicPartition, codec};
-
-/// First version whose clients can read zstd (KIP-110).
-const ZSTD: i16 = 10;
+use crate::types::{TopicId, TopicPartition};
 
 /// One partition of a fetch.
 pub(super) struct PartitionParams {
@@ -55,7 +52,7 @@ pub(super) fn watch(
     let checked = || {
         // A redirect may be called off, so each fetch that has one counts as new.
         let redirect = conditions.redirect.map(|_| std::time::Instant::now());
-        let all = (conditions, redirect, call.version, call.api.reader.segments().changes().topic_changes());
+        let all = (conditions, redirect, call.api.reader.segments().changes().topic_changes());
         Checked {
             rights: (Arc::downgrade(&call.api.security()), Arc::downgrade(&call.api.rules())),
             host: call.caller.host.clone(),
@@ -95,16 +92,13 @@ struct TopicInfo {
     id: TopicId,
     partitions: usize,
     metrics: Arc<TopicMetrics>,
-    /// The topic's codec is too new for the request's version.
-    unsupported_codec: bool,
     redirect: Option<BrokerId>,
 }
 
 impl TopicInfo {
-    fn of(topic: &Arc<Topic>, version: i16, redirect: Option<Redirect>) -> Self {
-        let unsupported_codec = version < ZSTD && topic.packing().is_some_and(|how| how.codec == codec::ZSTD);
+    fn of(topic: &Arc<Topic>, redirect: Option<Redirect>) -> Self {
         let (metrics, redirect) = (metrics::of_topic(topic), redirect.and_then(|redirect| redirect.of(topic)));
-        Self { id: topic.id, partitions: topic.partitions.len(), metrics, unsupported_codec, redirect }
+        Self { id: topic.id, partitions: topic.partitions.len(), metrics, redirect }
     }
 }
 
@@ -127,7 +121,7 @@ pub(super) fn plan(
         if topic.is_some_and(|topic| topic.is_being_restored()) {
             return Err(E::UnknownTopicOrPartition);
         }
-        Ok(topic.map(|topic| TopicInfo::of(topic, call.version, redirect)))
+        Ok(topic.map(|topic| TopicInfo::of(topic, redirect)))
     };
     let topics = call.api.log.read(|machine| {
         let mut topics: Vec<Result<Option<TopicInfo>, E>> = Vec::with_capacity(requested.len());
@@ -173,8 +167,6 @@ fn locate(topic: Option<&TopicInfo>, (key, number): &Named) -> Result<TopicParti
     })?;
     if !usize::try_from(*number).is_ok_and(|index| index < topic.partitions) {
         Err(E::UnknownTopicOrPartition)
-    } else if topic.unsupported_codec {
-        Err(E::UnsupportedCompressionType)
     } else {
         Ok(TopicPartition { topic: topic.id, partition: *number })
     }

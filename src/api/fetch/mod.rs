@@ -20,8 +20,7 @@
 //!   after it has applied everything that its followers may have.
 //! - Kafka's followers also serve consumers without a rack, and without that setting. These do not, because a follower
 //!   here can be ahead of its leader.
-//! - Before v10 a topic with `compression.type=zstd` gets UNSUPPORTED_COMPRESSION_TYPE. As in Kafka only the setting
-//!   counts, not the codec of the stored batches.
+//! - As in Kafka 4, every version gets batches in the codec that they are stored in, which may be zstd.
 //! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
 //! - Replica fetches are not supported, so responses never carry a diverging epoch.
 

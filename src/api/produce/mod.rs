@@ -338,9 +338,10 @@ fn respond(
                 }
                 Err(refusal) => response
                     .with_error_code(errors::code(refusal, ApiKey::Produce, version, caller))
-                    .with_error_message(
-                        (refusal == Refusal::StorageError).then(|| StrBytes::from_static_str(DISK_FULL)),
-                    ),
+                    .with_error_message(Some(match refusal {
+                        Refusal::StorageError => StrBytes::from_static_str(DISK_FULL),
+                        other => StrBytes::from_string(other.to_string()),
+                    })),
             },
         }
     };
@@ -387,7 +388,7 @@ fn name_leader(response: &mut ProduceResponse, view: impl FnOnce() -> Option<Vie
 }
 
 fn refuse(response: PartitionProduceResponse, rejected: Rejected) -> PartitionProduceResponse {
-    let message = rejected.message.map(StrBytes::from_string);
+    let message = rejected.message.map(StrBytes::from_string).or_else(|| errors::reason(rejected.error.code()));
     let of_one = |(index, message)| {
         let message = Some(StrBytes::from_string(message));
         BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(message)

@@ -217,11 +217,9 @@ impl Exchange {
         let is_fetch = self.key == ApiKey::ShareFetch;
         out.head.put_i32(index);
         if is_fetch {
-            out.head.put_i16(part.error.map_or(0, |error| errors::told(error, self.key)));
-            out.nullable(None);
+            super::put_error(out, part.error.map_or(0, |error| errors::told(error, self.key)));
         }
-        out.head.put_i16(part.ack_code);
-        out.nullable(None);
+        super::put_error(out, part.ack_code);
         let (leader, epoch) = self.view.as_ref().map_or((-1, -1), |view| (view.leader.0, view.leader_epoch));
         out.head.put_i32(leader);
         out.head.put_i32(epoch);

@@ -8,14 +8,15 @@ pub(super) mod offsets;
 mod records;
 pub(super) mod resets;
 
-use bytes::Bytes;
+use bytes::{BufMut, Bytes};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use uuid::Uuid;
 
+use super::pieces::Pieces;
 use super::reply::wire;
 use super::schema::share;
-use super::{Call, Malformed};
+use super::{Call, Malformed, errors};
 use crate::state::topics::Topics;
 use crate::types::{Refusal, TopicId};
 
@@ -32,7 +33,13 @@ fn public_id(topics: &Topics, own: TopicId) -> Uuid {
     Uuid::from_bytes(topics.public_id(own).0)
 }
 
-/// Words the coordinator's refusal, where its code does not say enough.
+/// Writes an error code and its message.
+fn put_error(out: &mut Pieces, code: i16) {
+    out.head.put_i16(code);
+    out.nullable(errors::reason(code).as_deref());
+}
+
+/// Words the coordinator's refusal.
 fn explain(refusal: Refusal) -> Option<StrBytes> {
     Some(wire(match refusal {
         Refusal::GroupIdNotFound => "The group does not exist, or is not a share group.",
@@ -42,6 +49,6 @@ fn explain(refusal: Refusal) -> Option<StrBytes> {
         Refusal::Loading => "The leader is new, the cluster is below feature level 3, or the group waits for the link.",
         Refusal::Overloaded => "The leader is overloaded, or the memory for share groups is used up.",
         Refusal::StorageError => "The leader's disk is full.",
-        _ => return None,
+        other => return Some(wire(&other.to_string())),
     }))
 }

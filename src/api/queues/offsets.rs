@@ -88,8 +88,7 @@ impl Group<'_> {
             });
             out.no_tagged_fields();
         });
-        out.head.put_i16(code.unwrap_or(0));
-        out.nullable(None);
+        super::put_error(out, code.unwrap_or(0));
         let letters_wait = self.led.and_then(|led| led.letters_wait).map(str::to_owned);
         let compacted = topics.iter().filter(|(name, _)| {
             self.machine.topics().named(name).is_some_and(|topic| topic.settings.compact) && self.sees(name)
@@ -134,8 +133,7 @@ impl Group<'_> {
         if self.version >= LAG {
             out.head.put_i64(details.map_or(-1, |details| details.lag as i64));
         }
-        out.head.put_i16(denied.unwrap_or(0));
-        out.nullable(None);
+        super::put_error(out, denied.unwrap_or(0));
         put_details(out, self.cluster_id.and(details));
     }
 }

@@ -18,6 +18,7 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 
 use super::{explain, public_id};
 use crate::api::context::refused;
+use crate::api::errors::WithError;
 use crate::api::reply::wire;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::Response;
@@ -39,9 +40,7 @@ pub fn alter(call: Call<'_>) -> Result<Reply, Malformed> {
             let exists = topics.partition(of).is_some();
             starts.extend(exists.then_some((of, Some(part.start_offset).filter(|start| *start >= 0))));
             let code = if exists { 0 } else { errors::told(E::UnknownTopicOrPartition, API) };
-            result
-                .partitions
-                .push(AlteredPartition::default().with_partition_index(of.partition).with_error_code(code));
+            result.partitions.push(AlteredPartition::default().with_partition_index(of.partition).with_error(code));
         }
         results.push(result);
     }

@@ -12,14 +12,13 @@ use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaE
 use super::Decision;
 use super::access::{Access, THE_CLUSTER};
 use crate::api::Api;
+use crate::api::errors::WithError;
 use crate::types::acl::Operation::{Alter, AlterConfigs, Describe, DescribeConfigs};
 use crate::types::trees::CollectTree;
 
 /// Describe.
 pub fn describe_acls(_: &mut m::DescribeAclsRequest, access: &Access, _: &Api) -> Decision<m::DescribeAclsResponse> {
-    Decision::unless(access.denies(Describe, THE_CLUSTER), |code| {
-        m::DescribeAclsResponse::default().with_error_code(code)
-    })
+    Decision::unless(access.denies(Describe, THE_CLUSTER), |code| m::DescribeAclsResponse::default().with_error(code))
 }
 
 /// Describe.
@@ -28,9 +27,7 @@ pub fn describe_quorum(
     access: &Access,
     _: &Api,
 ) -> Decision<m::DescribeQuorumResponse> {
-    Decision::unless(access.denies(Describe, THE_CLUSTER), |code| {
-        m::DescribeQuorumResponse::default().with_error_code(code)
-    })
+    Decision::unless(access.denies(Describe, THE_CLUSTER), |code| m::DescribeQuorumResponse::default().with_error(code))
 }
 
 /// Describe.
@@ -40,7 +37,7 @@ pub fn list_reassignments(
     _: &Api,
 ) -> Decision<m::ListPartitionReassignmentsResponse> {
     Decision::unless(access.denies(Describe, THE_CLUSTER), |code| {
-        m::ListPartitionReassignmentsResponse::default().with_error_code(code)
+        m::ListPartitionReassignmentsResponse::default().with_error(code)
     })
 }
 
@@ -51,7 +48,7 @@ pub fn describe_users(
     _: &Api,
 ) -> Decision<m::DescribeUserScramCredentialsResponse> {
     Decision::unless(access.denies(Describe, THE_CLUSTER), |code| {
-        m::DescribeUserScramCredentialsResponse::default().with_error_code(code)
+        m::DescribeUserScramCredentialsResponse::default().with_error(code)
     })
 }
 
@@ -62,13 +59,13 @@ pub fn alter_reassignments(
     _: &Api,
 ) -> Decision<m::AlterPartitionReassignmentsResponse> {
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
-        m::AlterPartitionReassignmentsResponse::default().with_error_code(code)
+        m::AlterPartitionReassignmentsResponse::default().with_error(code)
     })
 }
 
 /// Alter.
 pub fn add_voter(_: &mut m::AddRaftVoterRequest, access: &Access, _: &Api) -> Decision<m::AddRaftVoterResponse> {
-    Decision::unless(access.denies(Alter, THE_CLUSTER), |code| m::AddRaftVoterResponse::default().with_error_code(code))
+    Decision::unless(access.denies(Alter, THE_CLUSTER), |code| m::AddRaftVoterResponse::default().with_error(code))
 }
 
 /// Alter.
@@ -77,9 +74,7 @@ pub fn remove_voter(
     access: &Access,
     _: &Api,
 ) -> Decision<m::RemoveRaftVoterResponse> {
-    Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
-        m::RemoveRaftVoterResponse::default().with_error_code(code)
-    })
+    Decision::unless(access.denies(Alter, THE_CLUSTER), |code| m::RemoveRaftVoterResponse::default().with_error(code))
 }
 
 /// DescribeConfigs.
@@ -100,7 +95,7 @@ pub fn describe_quotas(
     _: &Api,
 ) -> Decision<m::DescribeClientQuotasResponse> {
     Decision::unless(access.denies(DescribeConfigs, THE_CLUSTER), |code| {
-        m::DescribeClientQuotasResponse::default().with_error_code(code)
+        m::DescribeClientQuotasResponse::default().with_error(code)
     })
 }
 
@@ -119,18 +114,15 @@ pub fn describe_log_dirs(
 pub fn create_acls(request: &mut m::CreateAclsRequest, access: &Access, _: &Api) -> Decision<m::CreateAclsResponse> {
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
         m::CreateAclsResponse::default()
-            .with_results(vec![AclCreationResult::default().with_error_code(code); request.creations.len()])
+            .with_results(vec![AclCreationResult::default().with_error(code); request.creations.len()])
     })
 }
 
 /// Alter.
 pub fn delete_acls(request: &mut m::DeleteAclsRequest, access: &Access, _: &Api) -> Decision<m::DeleteAclsResponse> {
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
-        m::DeleteAclsResponse::default().with_filter_results(vec![
-            DeleteAclsFilterResult::default()
-                .with_error_code(code);
-            request.filters.len()
-        ])
+        m::DeleteAclsResponse::default()
+            .with_filter_results(vec![DeleteAclsFilterResult::default().with_error(code); request.filters.len()])
     })
 }
 
@@ -143,7 +135,7 @@ pub fn elect_leaders(
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
         let topics = request.topic_partitions.iter().flatten().map(|of| {
             let partitions =
-                of.partitions.iter().map(|id| PartitionResult::default().with_partition_id(*id).with_error_code(code));
+                of.partitions.iter().map(|id| PartitionResult::default().with_partition_id(*id).with_error(code));
             ReplicaElectionResult::default().with_topic(of.topic.clone()).with_partition_result(partitions.collect())
         });
         let response = m::ElectLeadersResponse::default().with_replica_election_results(topics.collect());
@@ -160,7 +152,7 @@ pub fn alter_users(
     Decision::unless(access.denies(Alter, THE_CLUSTER), |code| {
         let deleted = request.deletions.iter().map(|of| &of.name);
         let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|of| &of.name)).cloned().collect_tree();
-        let result = |user| AlterUserScramCredentialsResult::default().with_user(user).with_error_code(code);
+        let result = |user| AlterUserScramCredentialsResult::default().with_user(user).with_error(code);
         m::AlterUserScramCredentialsResponse::default().with_results(users.into_iter().map(result).collect())
     })
 }
@@ -176,7 +168,7 @@ pub fn alter_quotas(
             let parts = entry.entity.iter().map(|of| {
                 EntityData::default().with_entity_type(of.entity_type.clone()).with_entity_name(of.entity_name.clone())
             });
-            EntryData::default().with_entity(parts.collect()).with_error_code(code)
+            EntryData::default().with_entity(parts.collect()).with_error(code)
         });
         m::AlterClientQuotasResponse::default().with_entries(entries.collect())
     })

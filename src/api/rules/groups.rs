@@ -12,11 +12,13 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
     OffsetFetchResponseTopics,
 };
-use kafka_protocol::messages::{self as m, consumer_group_describe_response, describe_groups_response};
+use kafka_protocol::messages::{self as m, consumer_group_describe_response};
 
 use super::access::{Access, THE_CLUSTER};
 use super::{Decision, group, is_visible, take_denied, topic};
 use crate::api::Api;
+use crate::api::errors::WithError;
+use crate::api::resources::groups::undescribed;
 use crate::types::acl::Operation::{Delete, Describe, Read};
 
 /// Read on the group.
@@ -59,7 +61,7 @@ pub fn consumer_heartbeat(
     let denied = access
         .denies(Read, group(&request.group_id))
         .or_else(|| named.find_map(|name| access.denies(Describe, topic(name))));
-    Decision::unless(denied, |code| m::ConsumerGroupHeartbeatResponse::default().with_error_code(code))
+    Decision::unless(denied, |code| m::ConsumerGroupHeartbeatResponse::default().with_error(code))
 }
 
 /// Read on the group and on each topic. A fused outbox worker's commit is atomic, so it is denied as a whole.
@@ -181,7 +183,7 @@ pub fn describe(
     let denied = take_denied(
         &mut request.groups,
         |id| access.denies(Describe, group(id)),
-        |id, code| describe_groups_response::DescribedGroup::default().with_group_id(id.clone()).with_error_code(code),
+        |id, code| undescribed(id.clone(), code, access.version),
     );
     let access = access.clone();
     Decision::amend(move |response: &mut m::DescribeGroupsResponse| {
@@ -197,7 +199,7 @@ pub fn describe_consumers(
     _: &Api,
 ) -> Decision<m::ConsumerGroupDescribeResponse> {
     let refused = |id: &m::GroupId, code| {
-        consumer_group_describe_response::DescribedGroup::default().with_group_id(id.clone()).with_error_code(code)
+        consumer_group_describe_response::DescribedGroup::default().with_group_id(id.clone()).with_error(code)
     };
     let denied = take_denied(&mut request.group_ids, |id| access.denies(Describe, group(id)), refused);
     let access = access.clone();

@@ -11,6 +11,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::access::{Access, THE_CLUSTER};
 use super::{Decision, group, is_visible, take_denied, topic, transaction};
 use crate::api::Api;
+use crate::api::errors::WithError;
 use crate::api::reply::wire;
 use crate::types::acl::Operation::Describe;
 
@@ -128,11 +129,11 @@ pub fn find_coordinator(
     };
     if access.version < 4 {
         let response = m::FindCoordinatorResponse::default().with_node_id(BrokerId(-1)).with_port(-1);
-        return Decision::unless(denies(&request.key), |code| response.with_error_code(code));
+        return Decision::unless(denies(&request.key), |code| response.with_error(code));
     }
     let refused = |key: &StrBytes, code| {
-        let none = Coordinator::default().with_node_id(BrokerId(-1)).with_port(-1).with_error_message(None);
-        none.with_key(key.clone()).with_error_code(code)
+        let none = Coordinator::default().with_node_id(BrokerId(-1)).with_port(-1);
+        none.with_key(key.clone()).with_error(code)
     };
     Decision::adding(take_denied(&mut request.coordinator_keys, denies, refused), |response| &mut response.coordinators)
 }

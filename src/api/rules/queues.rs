@@ -11,6 +11,7 @@ use kafka_protocol::messages::share_group_describe_response::DescribedGroup;
 use super::access::Access;
 use super::{Decision, group, take_denied, topic};
 use crate::api::Api;
+use crate::api::errors::WithError;
 use crate::types::acl::Operation::{Delete, Describe, Read};
 
 /// Read on the group, and Describe on each topic.
@@ -22,7 +23,7 @@ pub fn heartbeat(
     let of_topics =
         || request.subscribed_topic_names.iter().flatten().find_map(|it| access.denies(Describe, topic(it)));
     let denied = access.denies(Read, group(&request.group_id)).or_else(of_topics);
-    Decision::unless(denied, |code| m::ShareGroupHeartbeatResponse::default().with_error_code(code))
+    Decision::unless(denied, |code| m::ShareGroupHeartbeatResponse::default().with_error(code))
 }
 
 /// Describe on each group, and on every topic that its members are assigned.
@@ -31,7 +32,7 @@ pub fn describe(
     access: &Access,
     _: &Api,
 ) -> Decision<m::ShareGroupDescribeResponse> {
-    let refused = |id: &m::GroupId, code| DescribedGroup::default().with_group_id(id.clone()).with_error_code(code);
+    let refused = |id: &m::GroupId, code| DescribedGroup::default().with_group_id(id.clone()).with_error(code);
     let denied = take_denied(&mut request.group_ids, |id| access.denies(Describe, group(id)), refused);
     let access = access.clone();
     Decision::amend(move |response: &mut m::ShareGroupDescribeResponse| {
@@ -53,13 +54,13 @@ pub fn alter_offsets(
     _: &Api,
 ) -> Decision<m::AlterShareGroupOffsetsResponse> {
     if let Some(code) = access.denies(Read, group(&request.group_id)) {
-        return Decision::Deny(m::AlterShareGroupOffsetsResponse::default().with_error_code(code));
+        return Decision::Deny(m::AlterShareGroupOffsetsResponse::default().with_error(code));
     }
     let denied = take_denied(
         &mut request.topics,
         |of| access.denies(Read, topic(&of.topic_name)),
         |of, code| {
-            let refused = |index| AlteredPartition::default().with_partition_index(index).with_error_code(code);
+            let refused = |index| AlteredPartition::default().with_partition_index(index).with_error(code);
             let partitions = of.partitions.iter().map(|part| refused(part.partition_index)).collect();
             AlteredTopic::default().with_topic_name(of.topic_name.clone()).with_partitions(partitions)
         },
@@ -74,12 +75,12 @@ pub fn delete_offsets(
     _: &Api,
 ) -> Decision<m::DeleteShareGroupOffsetsResponse> {
     if let Some(code) = access.denies(Delete, group(&request.group_id)) {
-        return Decision::Deny(m::DeleteShareGroupOffsetsResponse::default().with_error_code(code));
+        return Decision::Deny(m::DeleteShareGroupOffsetsResponse::default().with_error(code));
     }
     let denied = take_denied(
         &mut request.topics,
         |of| access.denies(Read, topic(&of.topic_name)),
-        |of, code| DeletedTopic::default().with_topic_name(of.topic_name.clone()).with_error_code(code),
+        |of, code| DeletedTopic::default().with_topic_name(of.topic_name.clone()).with_error(code),
     );
     Decision::adding(denied, |response| &mut response.responses)
 }

@@ -16,6 +16,7 @@ use uuid::Uuid;
 use super::access::{Access, Resource, THE_CLUSTER};
 use super::{Decision, group, is_visible, take_denied, topic};
 use crate::api::Api;
+use crate::api::errors::WithError;
 use crate::api::reply::wire;
 use crate::api::resources::{GROUP, TOPIC};
 use crate::types::TopicId;
@@ -76,7 +77,7 @@ pub fn describe_producers(
             let partitions = of
                 .partition_indexes
                 .iter()
-                .map(|part| PartitionResponse::default().with_partition_index(*part).with_error_code(code));
+                .map(|part| PartitionResponse::default().with_partition_index(*part).with_error(code));
             TopicResponse::default().with_name(of.name.clone()).with_partitions(partitions.collect())
         },
     );
@@ -114,7 +115,7 @@ pub fn create_partitions(
     let denied = take_denied(
         &mut request.topics,
         |of| access.denies(Alter, topic(&of.name)),
-        |of, code| CreatePartitionsTopicResult::default().with_name(of.name.clone()).with_error_code(code),
+        |of, code| CreatePartitionsTopicResult::default().with_name(of.name.clone()).with_error(code),
     );
     Decision::adding(denied, |response| &mut response.results)
 }
@@ -162,7 +163,7 @@ pub fn delete(request: &mut m::DeleteTopicsRequest, access: &Access, api: &Api) 
             Some(known) if leads && topics.named(&known).is_none() => (E::UnknownTopicOrPartition, Some(known)),
             Some(known) => (E::TopicAuthorizationFailed, Some(known)),
         };
-        Some(DeletableTopicResult::default().with_name(shown).with_topic_id(id).with_error_code(access.code(error)))
+        Some(DeletableTopicResult::default().with_name(shown).with_topic_id(id).with_error(access.code(error)))
     };
     let mut denied = Vec::new();
     request.topic_names.retain(|name| refusal(Some(name), Uuid::nil()).map(|of| denied.push(of)).is_none());

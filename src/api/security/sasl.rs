@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::connection::login::{Directory, Login, Progress, TURNED_ON};
 use crate::api::context::answered;
-use crate::api::errors::told;
+use crate::api::errors::{WithError, told};
 use crate::api::{Api, Call, Caller, Malformed, Reply, encode};
 use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
 use crate::state::security::rules;
@@ -42,7 +42,7 @@ pub fn authenticate(call: Call<'_>) -> Result<Reply, Malformed> {
         return Err(Malformed { api: "SaslAuthenticate", version, reason: "the token is too large".into() });
     }
     let Some(progress) = call.api.token(call.caller, request.auth_bytes) else {
-        return Ok(Reply::now(&response.with_error_code(told(E::IllegalSaslState, ApiKey::SaslAuthenticate)), version));
+        return Ok(Reply::now(&response.with_error(told(E::IllegalSaslState, ApiKey::SaslAuthenticate)), version));
     };
     Ok(Reply::later(async move {
         let response = match progress.await {

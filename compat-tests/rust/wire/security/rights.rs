@@ -160,3 +160,36 @@ fn a_rehearsal_needs_write_on_the_id_and_a_stuck_producer_is_listed_only_with_de
     assert!(run("joe", "txn list").ok().contains("stuck"));
     assert_eq!(run("eve", "txn list --json").ok().trim(), "[]");
 }
+
+#[test]
+fn a_denial_says_why_wherever_the_response_has_a_message() {
+    fn check<R: kafka_protocol::protocol::Request<Response: std::fmt::Debug>>(
+        ann: &mut Client,
+        request: R,
+        version: i16,
+    ) {
+        let response = format!("{:?}", ann.ask(&request, version).unwrap());
+        assert!(response.contains("The ACLs deny this operation"), "{response}");
+    }
+    let node = with_ann(&[]);
+    let (ann, groups) = (&mut node.log_in("ann"), vec![m::GroupId(text("other"))]);
+    check(ann, m::DescribeAclsRequest::default(), 3);
+    check(ann, m::DescribeQuorumRequest::default(), 2);
+    check(ann, m::DescribeClientQuotasRequest::default(), 1);
+    check(ann, m::DescribeUserScramCredentialsRequest::default(), 0);
+    check(ann, m::ListPartitionReassignmentsRequest::default(), 0);
+    check(ann, m::AlterPartitionReassignmentsRequest::default(), 0);
+    check(ann, m::RemoveRaftVoterRequest::default(), 0);
+    check(ann, m::FindCoordinatorRequest::default().with_key(text("other")), 3);
+    check(ann, m::FindCoordinatorRequest::default().with_coordinator_keys(vec![text("other")]), 4);
+    check(ann, m::ConsumerGroupHeartbeatRequest::default().with_group_id(groups[0].clone()), 1);
+    check(ann, m::ShareGroupHeartbeatRequest::default().with_group_id(groups[0].clone()), 1);
+    check(ann, m::DeleteShareGroupOffsetsRequest::default().with_group_id(groups[0].clone()), 0);
+    check(ann, m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![Default::default()]), 0);
+    check(ann, m::ConsumerGroupDescribeRequest::default().with_group_ids(groups.clone()), 1);
+    check(ann, m::DescribeGroupsRequest::default().with_groups(groups.clone()), 6);
+    check(ann, m::DeleteTopicsRequest::default().with_topic_names(vec![name("closed")]), 5);
+    check(ann, crate::producing::request(&name("closed"), vec![(0, batch(crate::client::NO_PID, -1, &["a"]))]), 9);
+    let without_message = ann.ask(&m::DescribeGroupsRequest::default().with_groups(groups), 5).unwrap();
+    assert_eq!(without_message.groups[0].error_code, 30, "GROUP_AUTHORIZATION_FAILED");
+}

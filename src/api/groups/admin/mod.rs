@@ -29,7 +29,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::offsets::locate;
 use crate::api::connection::link;
-use crate::api::resources::groups::{GROUP_OPERATIONS, each_once};
+use crate::api::resources::groups::{GROUP_OPERATIONS, each_once, undescribed};
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::queues::{QueueRequest, ShareRequest};
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response};
@@ -141,7 +141,7 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
             }
             Response::Refused(refusal) => {
                 let code = errors::code(refusal, ApiKey::DescribeGroups, version, &caller);
-                groups.into_iter().map(|id| DescribedOut::default().with_group_id(id).with_error_code(code)).collect()
+                groups.into_iter().map(|id| undescribed(id, code, version)).collect()
             }
             _ => return None,
         };

@@ -24,6 +24,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use crate::api::errors::WithError;
 use crate::api::resources::groups::{GROUP_OPERATIONS, each_once};
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PATTERN_BYTES_MAX;
@@ -36,7 +37,7 @@ use crate::state::Machine;
 use crate::state::topics::Topics;
 use crate::types::pattern::PatternError;
 use crate::types::trees::CollectTree;
-use crate::types::{TopicId, TopicPartition};
+use crate::types::{Refusal, TopicId, TopicPartition};
 
 /// First ConsumerGroupHeartbeat version whose clients choose their member ids.
 const HEARTBEAT_MEMBER_ID: i16 = 1;
@@ -83,10 +84,29 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
                 status.assignment = status.assignment.map(|assigned| with_ids(&log, assigned, Topics::public_id));
                 heartbeat_response(status)
             }
-            Response::Refused(refusal) => answer.with_error_code(errors::code(refusal, API, version, &caller)),
+            Response::Refused(refusal) => {
+                let code = errors::code(refusal, API, version, &caller);
+                answer.with_error_code(code).with_error_message(explain(refusal).or_else(|| errors::reason(code)))
+            }
             _ => return None,
         };
         Some(encode(&answer, version))
+    }))
+}
+
+/// Words the leader's refusal of a heartbeat, where its code does not say enough.
+fn explain(refusal: Refusal) -> Option<StrBytes> {
+    Some(StrBytes::from_static_str(match refusal {
+        Refusal::GroupIdNotFound => {
+            "The group is not a consumer group, and cannot become one. It is a share group, or a classic group that \
+             uses a custom assignor with user data, has members that are not consumers, or exceeds \
+             group.consumer.max.size."
+        }
+        Refusal::GroupMaxSizeReached => "The group has as many members as group.consumer.max.size allows.",
+        Refusal::InvalidRequest => "The member's subscription is too large.",
+        Refusal::Loading => "The leader is new, or the group waits for the link.",
+        Refusal::Overloaded => "The leader is overloaded, a budget for groups is used up, or the group is rebalancing.",
+        _ => return None,
     }))
 }
 
@@ -229,7 +249,7 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
             }),
             Response::Refused(refusal) => {
                 let code = errors::code(refusal, API, version, &caller);
-                groups.into_iter().map(|id| out(id).with_error_code(code)).collect()
+                groups.into_iter().map(|id| out(id).with_error(code)).collect()
             }
             _ => return None,
         };
@@ -239,7 +259,7 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
 
 fn not_found(id: &GroupId) -> (E, Option<StrBytes>) {
     if id.is_empty() {
-        return (E::InvalidGroupId, None);
+        return (E::InvalidGroupId, Some(wire("GroupId can't be empty.")));
     }
     // Kafka has a separate message for a classic group. Clients ignore the text and fall back to DescribeGroups.
     (E::GroupIdNotFound, Some(wire(&format!("Group {} not found.", id.as_str()))))

@@ -30,7 +30,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::connection::link;
 use crate::api::context::wall_clock_ms;
-use crate::api::errors::{self, told};
+use crate::api::errors::{self, WithError, told};
 use crate::api::resources::faults::check_name;
 use crate::api::view::PartitionRole;
 use crate::api::{Api, Call, Malformed, Reply, encode};
@@ -329,7 +329,7 @@ fn answer(
             let out = PartitionResponse::default().with_partition_index(number).with_error_message(None);
             match producers_of(&name, number) {
                 Ok(producers) => out.with_active_producers(producers),
-                Err(error) => out.with_error_code(told(error, ApiKey::DescribeProducers)),
+                Err(error) => out.with_error(told(error, ApiKey::DescribeProducers)),
             }
         };
         let partitions = numbers.into_iter().map(&mut one).collect();
