@@ -10,7 +10,7 @@ use super::schema::share::*;
 pub(super) struct Spec {
     pub key: ApiKey,
     pub name: &'static str,
-    /// Lowest version advertised.
+    /// Lowest version advertised and served.
     pub min: i16,
     /// Highest version advertised and served.
     pub max: i16,
@@ -37,14 +37,16 @@ macro_rules! spec {
 
 /// The APIs that are served, ordered by key. Each has the same index in [`APIS`](super::APIS).
 ///
+/// The lowest versions are Redpanda's; see `old_versions`.
+///
 /// Do not derive the versions from `ApiKey::valid_versions()`. It includes OffsetCommit 10, OffsetFetch 10 and
 /// InitProducerId 6, which the `kafka-protocol` crate cannot decode.
 pub(super) static CATALOG: &[Spec] = &[
     spec!(Produce, 0..=13, PRODUCE, Leader),
     spec!(Fetch, 4..=18, FETCH, Leader),
-    spec!(ListOffsets, 1..=10, LIST_OFFSETS, Leader),
+    spec!(ListOffsets, 0..=10, LIST_OFFSETS, Leader),
     spec!(Metadata, 0..=13, METADATA, Coordinator),
-    spec!(OffsetCommit, 2..=9, OFFSET_COMMIT, Coordinator),
+    spec!(OffsetCommit, 1..=9, OFFSET_COMMIT, Coordinator),
     spec!(OffsetFetch, 1..=9, OFFSET_FETCH, Coordinator),
     spec!(FindCoordinator, 0..=6, FIND_COORDINATOR, Coordinator),
     spec!(JoinGroup, 0..=9, JOIN_GROUP, Coordinator),
@@ -55,21 +57,21 @@ pub(super) static CATALOG: &[Spec] = &[
     spec!(ListGroups, 0..=5, LIST_GROUPS, Coordinator),
     spec!(SaslHandshake, 0..=1, SASL_HANDSHAKE, Coordinator),
     spec!(ApiVersions, 0..=4, API_VERSIONS, Coordinator),
-    spec!(CreateTopics, 2..=7, CREATE_TOPICS, Controller),
-    spec!(DeleteTopics, 1..=6, DELETE_TOPICS, Controller),
+    spec!(CreateTopics, 0..=7, CREATE_TOPICS, Controller),
+    spec!(DeleteTopics, 0..=6, DELETE_TOPICS, Controller),
     spec!(DeleteRecords, 0..=2, DELETE_RECORDS, Leader),
     spec!(InitProducerId, 0..=5, INIT_PRODUCER_ID, Coordinator),
-    spec!(OffsetForLeaderEpoch, 2..=4, OFFSET_FOR_LEADER_EPOCH, Leader),
+    spec!(OffsetForLeaderEpoch, 0..=4, OFFSET_FOR_LEADER_EPOCH, Leader),
     spec!(AddPartitionsToTxn, 0..=5, ADD_PARTITIONS_TO_TXN, Coordinator),
     spec!(AddOffsetsToTxn, 0..=4, ADD_OFFSETS_TO_TXN, Coordinator),
     spec!(EndTxn, 0..=5, END_TXN, Coordinator),
     spec!(TxnOffsetCommit, 0..=5, TXN_OFFSET_COMMIT, Coordinator),
-    spec!(DescribeAcls, 1..=3, DESCRIBE_ACLS, Coordinator),
-    spec!(CreateAcls, 1..=3, CREATE_ACLS, Controller),
-    spec!(DeleteAcls, 1..=3, DELETE_ACLS, Controller),
-    spec!(DescribeConfigs, 1..=4, DESCRIBE_CONFIGS, Coordinator),
+    spec!(DescribeAcls, 0..=3, DESCRIBE_ACLS, Coordinator),
+    spec!(CreateAcls, 0..=3, CREATE_ACLS, Controller),
+    spec!(DeleteAcls, 0..=3, DELETE_ACLS, Controller),
+    spec!(DescribeConfigs, 0..=4, DESCRIBE_CONFIGS, Coordinator),
     spec!(AlterConfigs, 0..=2, ALTER_CONFIGS, Controller),
-    spec!(DescribeLogDirs, 1..=4, DESCRIBE_LOG_DIRS, Coordinator),
+    spec!(DescribeLogDirs, 0..=4, DESCRIBE_LOG_DIRS, Coordinator),
     spec!(SaslAuthenticate, 0..=2, SASL_AUTHENTICATE, Coordinator),
     spec!(CreatePartitions, 0..=3, CREATE_PARTITIONS, Controller),
     spec!(DeleteGroups, 0..=2, DELETE_GROUPS, Coordinator),

@@ -8,6 +8,7 @@ use kafka_protocol::protocol::decode_request_header_from_buffer;
 
 use super::catalog::{CATALOG, Spec};
 use super::{Malformed, Reply, schema};
+use crate::config::log_throttle::LogThrottle;
 use crate::traces::RequestTrace;
 
 /// Why a frame cannot be served. The connection is closed.
@@ -80,12 +81,16 @@ impl Frame {
             return Err(Fault::Short(head.len()));
         }
         let (key, version, correlation_id) = (head.get_i16(), head.get_i16(), head.get_i32());
-        let row = CATALOG.iter().position(|spec| spec.key as i16 == key).ok_or(Fault::UnknownApi(key))?;
+        let Some(row) = CATALOG.iter().position(|spec| spec.key as i16 == key) else {
+            report_unsupported(key, version, &bytes);
+            return Err(Fault::UnknownApi(key));
+        };
         let Spec { name, max, .. } = CATALOG[row];
         let known = (0..=max).contains(&version) && (version >= CATALOG[row].min);
         if known || CATALOG[row].key == ApiKey::ApiVersions {
             Ok(Self { row, version, correlation_id, bytes, trail: None })
         } else {
+            report_unsupported(key, version, &bytes);
             Err(Fault::UnsupportedVersion { api: name, version })
         }
     }
@@ -110,17 +115,32 @@ impl Frame {
 
     /// Returns the header's client id, or the empty string if it is null or malformed.
     pub(super) fn client_id(&self) -> &str {
-        let read = || {
-            let (length, rest) = self.bytes.get(8..)?.split_first_chunk()?;
-            std::str::from_utf8(rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?).ok()
-        };
-        read().unwrap_or_default()
+        client_id(&self.bytes).unwrap_or_default()
     }
 
     /// Returns Kafka's name for the API.
     pub fn api(&self) -> &'static str {
         CATALOG[self.row].name
     }
+}
+
+fn client_id(frame: &[u8]) -> Option<&str> {
+    let (length, rest) = frame.get(8..)?.split_first_chunk()?;
+    std::str::from_utf8(rest.get(..usize::try_from(i16::from_be_bytes(*length)).ok()?)?).ok()
+}
+
+/// Counts and logs a request that is not served. Its client sees only a closed connection, and may report nothing.
+#[cold]
+fn report_unsupported(key: i16, version: i16, frame: &[u8]) {
+    const CLIENT_ID_BYTES_MAX: usize = 256;
+    static THROTTLE: LogThrottle = LogThrottle::new();
+    let api = ApiKey::try_from(key).map_or_else(|_| "other".to_owned(), |api| format!("{api:?}"));
+    if let Some(left_out) = THROTTLE.allow() {
+        let client_id = client_id(frame).unwrap_or_default();
+        let client_id = &client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
+        tracing::warn!(client_id, api = api.as_str(), key, version, left_out, "unsupported request");
+    }
+    super::metrics::count_unsupported(api);
 }
 
 /// Checks the lengths in the request header, then decodes it and advances `frame` past it.

@@ -16,7 +16,8 @@
 //! 5. The handlers by subject: [`cluster`], [`configs`], [`fetch`], [`groups`], [`produce`], `queues`, `security`,
 //!    [`topics`] and [`transactions`]. No subject imports another.
 //! 6. The `table`, which gives each API its handler and its rule.
-//! 7. `dispatch` and [`forward`], which take a frame to its handler on this node or on the leader.
+//! 7. `dispatch` and [`forward`], which take a frame to its handler on this node or on the leader. On the way,
+//!    `old_versions` rewrites a request that is older than its handler.
 //!
 //! Begin reading at `Api::call` in `dispatch/mod.rs`. `topics/delete_records.rs` is a short handler.
 
@@ -32,6 +33,7 @@ pub mod forward;
 mod frame;
 pub mod groups;
 pub mod metrics;
+mod old_versions;
 mod pieces;
 pub mod produce;
 mod queues;

@@ -52,6 +52,15 @@ pub fn answered(encoded: Option<Encoded>) -> Reply {
     }
 }
 
+/// Waits for the response. Returns None if there is none.
+pub(super) async fn finished(reply: Reply) -> Option<Encoded> {
+    match reply {
+        Reply::Now(encoded) => Some(encoded),
+        Reply::Later(answer) => answer.await,
+        Reply::Silent(_) => None,
+    }
+}
+
 /// Encodes a response body.
 ///
 /// # Panics

@@ -18,7 +18,7 @@ pub use self::CodecChoice as Packing;
 const NONE: i16 = 0;
 const GZIP: i16 = 1;
 const SNAPPY: i16 = 2;
-const LZ4: i16 = 3;
+pub(super) const LZ4: i16 = 3;
 pub(crate) const ZSTD: i16 = 4;
 
 /// A compression codec and level.
@@ -64,8 +64,11 @@ pub fn malformed() -> io::Error {
 /// # Errors
 /// If the codec is unknown or the stream's header is invalid.
 pub fn unpacked(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
-    let records = batch.bytes().slice(HEADER_BYTES..);
-    Ok(match batch.codec() {
+    decoder(batch.codec(), batch.bytes().slice(HEADER_BYTES..), block_bytes_max)
+}
+
+fn decoder(codec: i16, records: Bytes, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
+    Ok(match codec {
         NONE => Box::new(records.reader()),
         GZIP => Box::new(flate2::read::MultiGzDecoder::new(records.reader())),
         SNAPPY => Box::new(Snappy::new(records, block_bytes_max)),
@@ -82,13 +85,17 @@ pub fn unpacked(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<d
 /// # Errors
 /// As [`unpacked`].
 pub(crate) fn decompress_strictly(batch: &RecordBatch, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
+    strict_decoder(batch.codec(), batch.bytes().slice(HEADER_BYTES..), block_bytes_max)
+}
+
+/// Does the same for compressed bytes outside a batch.
+pub(super) fn strict_decoder(codec: i16, frame: Bytes, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
     const MAGIC: [u8; 4] = 0x184D_2204u32.to_le_bytes();
     const INDEPENDENT_BLOCKS: u8 = 0x20;
     const DICTIONARY: u8 = 0x01;
-    if batch.codec() != LZ4 {
-        return unpacked(batch, block_bytes_max);
+    if codec != LZ4 {
+        return decoder(codec, frame, block_bytes_max);
     }
-    let frame = batch.bytes().slice(HEADER_BYTES..);
     let flags = frame.strip_prefix(&MAGIC).and_then(|rest| rest.first());
     if flags.is_none_or(|flags| flags & (INDEPENDENT_BLOCKS | DICTIONARY) != INDEPENDENT_BLOCKS) {
         return Err(malformed());

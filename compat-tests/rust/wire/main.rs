@@ -46,6 +46,7 @@ mod members;
 mod metrics_page;
 mod moving;
 mod offsets;
+mod old_versions;
 mod open_transactions;
 mod operator;
 mod outbox;

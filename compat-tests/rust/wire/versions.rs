@@ -1,6 +1,6 @@
 //! ApiVersions, and requests with versions that the broker does not support.
 
-use bytes::{Buf, BufMut, BytesMut};
+use bytes::Buf;
 use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Decodable;
 
@@ -67,27 +67,5 @@ fn api_versions_with_an_invalid_client_software_name_gets_invalid_request() {
     for name in ["", "-x", "a b", "naïve"] {
         let response = broker.connect().ask(&hello(name), 3).expect("an answer");
         assert_eq!(response.error_code, 42, "{name:?}");
-    }
-}
-
-#[test]
-fn produce_before_version_3_gets_unsupported_version() {
-    // Kafka 4 closes the connection.
-    let Some(broker) = Broker::unless_kafka(&[]) else { return };
-    for version in 0..=2i16 {
-        let mut body = BytesMut::new();
-        body.put_i16(1);
-        body.put_i32(1_000);
-        body.put_i32(1);
-        body.put_i16(1);
-        body.put_slice(b"t");
-        body.put_i32(1);
-        body.put_i32(0);
-        body.put_i32(0);
-        let mut client = broker.connect();
-        let sent = client.send_raw(0, version, &body);
-        let (id, mut body) = client.receive_raw().expect("an answer");
-        assert_eq!((id, body.get_i32(), body.get_i16(), body.get_u8()), (sent, 1, 1, b't'));
-        assert_eq!((body.get_i32(), body.get_i32(), body.get_i16()), (1, 0, 35), "v{version}");
     }
 }

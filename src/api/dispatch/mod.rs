@@ -13,7 +13,7 @@ use super::catalog::CATALOG;
 use super::connection::login::TURNED_ON;
 use super::frame::decode_header;
 use super::upstream::RELAYED_TAG;
-use super::{APIS, Api, Call, Called, Caller, Fault, Frame, Malformed, cluster, forward, produce};
+use super::{APIS, Api, Call, Called, Caller, Fault, Frame, Malformed, cluster, forward, old_versions};
 use crate::types::acl::REGISTRY_PRINCIPAL;
 
 impl Frame {
@@ -47,6 +47,9 @@ impl Api {
 
     /// Passes an admitted request to the leader, or to its handler on this node.
     fn route(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
+        if old_versions::is_old(&frame) {
+            return old_versions::call(self, caller, frame, Self::route);
+        }
         self.lockstep.another_request();
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
             return Ok(called);
@@ -71,9 +74,6 @@ impl Api {
             version,
             reason: fault.to_string(),
         })?;
-        if version < row.served_from {
-            return answer(0, produce::refuse_old_version(version, body)?);
-        }
         let forwarded = forward::to_leader(self, caller, row, &frame, &body);
         let reply = match forwarded {
             Some(reply) => reply,

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{
     ApiKey, CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, ProduceResponse,
 };
@@ -16,7 +16,7 @@ use kafka_protocol::protocol::Decodable;
 use crate::api::connection::throttle::Applied;
 use crate::api::reply::joined;
 use crate::api::schema::share::without_records;
-use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode};
+use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode, old_versions};
 use crate::state::security::{QuotaKind, Quotas};
 use crate::types::TopicId;
 use crate::types::acl::SECOND_NAME;
@@ -86,6 +86,7 @@ pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, mut fra
 
 /// Returns how many partitions a request asks to create or to delete.
 fn mutations(api: &Api, key: ApiKey, frame: &Frame) -> Option<usize> {
+    let frame = old_versions::decodable(frame)?;
     let (mut body, version) = (frame.body()?, frame.version);
     let (topics, usual) =
         api.log.read(|machine| (machine.topics().clone(), api.settings.partitions(machine.configs())));
@@ -122,9 +123,9 @@ fn throttle_time_at(key: ApiKey, version: i16) -> Option<usize> {
         ApiKey::Produce | ApiKey::DescribeQuorum => return None,
         ApiKey::OffsetDelete => return Some(2),
         ApiKey::Metadata | ApiKey::OffsetCommit | ApiKey::OffsetFetch => 3,
-        ApiKey::ListOffsets | ApiKey::JoinGroup => 2,
+        ApiKey::ListOffsets | ApiKey::JoinGroup | ApiKey::CreateTopics | ApiKey::OffsetForLeaderEpoch => 2,
         ApiKey::FindCoordinator | ApiKey::Heartbeat | ApiKey::LeaveGroup | ApiKey::SyncGroup => 1,
-        ApiKey::DescribeGroups | ApiKey::ListGroups => 1,
+        ApiKey::DescribeGroups | ApiKey::ListGroups | ApiKey::DeleteTopics => 1,
         _ => 0,
     };
     (version >= since).then_some(0)
@@ -142,6 +143,12 @@ fn with_throttle_time(
         let header = body.split_to(header_bytes.min(body.len()));
         let response = ProduceResponse::decode(&mut body, version).ok()?.with_throttle_time_ms(ms);
         return Some(std::iter::once(header.into()).chain(encode(&response, version)).collect());
+    }
+    if key == ApiKey::Produce && version >= 1 {
+        // It is the last field.
+        let body = joined(encoded)?;
+        let time = Bytes::copy_from_slice(&ms.to_be_bytes());
+        return Some(vec![body.slice(..body.len().checked_sub(time.len())?).into(), time.into()]);
     }
     let Some(at) = throttle_time_at(key, version).map(|at| header_bytes + at) else { return Some(encoded) };
     let mut head = BytesMut::new();

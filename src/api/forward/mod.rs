@@ -24,7 +24,8 @@ use kafka_protocol::messages::ApiKey;
 
 use super::cluster::metadata;
 use super::connection::link;
-use super::{Api, ApiRow, Call, Caller, Encoded, Frame, Reply};
+use super::reply::finished;
+use super::{Api, ApiRow, Call, Caller, Frame, Reply};
 use crate::log::Member;
 use crate::types::Refusal;
 
@@ -114,13 +115,5 @@ async fn awaited_leader(api: &Api, until: Instant) -> Option<Member> {
             return leader;
         }
         tokio::time::sleep(LEADER_POLL).await;
-    }
-}
-
-async fn finished(reply: Reply) -> Option<Encoded> {
-    match reply {
-        Reply::Now(encoded) => Some(encoded),
-        Reply::Later(answer) => answer.await,
-        Reply::Silent(_) => None,
     }
 }

@@ -1,10 +1,8 @@
-//! Produce (key 0), versions 3–13, advertised from 0.
+//! Produce (key 0), versions 3–13. `old_versions` rewrites v0–2.
 //!
 //! - Versions add: v3 the transactional id and magic 2 only, v5 the log start offset, v7 zstd, v8 record errors and an
 //!   error message (KIP-467), v9 flexible encoding, v10 leader hints (KIP-951), v12 implicitly adding partitions to the
 //!   transaction (KIP-890), v13 topic ids (KIP-516).
-//! - v0–2 get UNSUPPORTED_VERSION. They are advertised because librdkafka up to 2.8 otherwise disables compression
-//!   (KAFKA-18659).
 //! - Each partition is validated separately, with the checks in the order of Kafka's `ProduceRequest.validateRecords`
 //!   and `UnifiedLog`. The valid batches go to the leader as one request.
 //! - acks=0 and acks=1 are executed like acks=−1. With acks=0 no response is sent, and an error closes the connection.
@@ -54,10 +52,10 @@ use validate::{ProduceParams, Rejected};
 mod atomic;
 mod compacted;
 mod dedupe;
-mod offload;
+pub(super) mod offload;
 mod partition;
 mod recompress;
-mod records;
+pub(super) mod records;
 mod registry;
 mod restore;
 mod validate;
@@ -432,6 +430,8 @@ fn staged_base_offset(software: &str, record_count: i32) -> i64 {
 }
 
 /// Answers Produce v0–2 with UNSUPPORTED_VERSION for every partition. With acks=0 it closes the connection.
+///
+/// The broker serves these versions. This remains for programs that use the library of an earlier release.
 ///
 /// # Errors
 /// If the request cannot be decoded.

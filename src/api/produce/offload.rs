@@ -19,7 +19,7 @@ static PERMITS: LazyLock<Semaphore> =
 
 /// Runs `work`, which passes about `codec_bytes` through a decoder. Runs it a second time if a small request exceeds
 /// the inline budget, so it must have no side effects.
-pub(super) fn if_long<T>(codec_bytes: usize, work: impl Fn(&mut Budget) -> T) -> T {
+pub(in crate::api) fn if_long<T>(codec_bytes: usize, work: impl Fn(&mut Budget) -> T) -> T {
     if codec_bytes < INLINE_BYTES_MAX {
         let mut budget = Budget::inline();
         let result = work(&mut budget);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 
-use super::records::{self, Budget};
+use super::records::{self, Budget, REWORK_WEIGHT};
 use super::registry::Admitted;
 use super::validate::Rejected;
 use super::{compacted, recompress};
@@ -17,9 +17,6 @@ use crate::types::codec::CodecChoice;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::settings::TopicSettings;
 use crate::types::{RecordBatch, TopicId, TopicPartition};
-
-/// How many times a byte counts if it is compressed again or searched for keys, which costs more than validation.
-const REWORK_WEIGHT: usize = 8;
 
 /// What Produce needs of a topic.
 pub(super) struct TopicInfo {

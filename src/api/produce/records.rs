@@ -14,10 +14,13 @@ use crate::types::settings::TopicSettings;
 /// Kafka's `RecordBatch.NO_TIMESTAMP`.
 const NO_TIMESTAMP: i64 = -1;
 
+/// How many times a byte counts if it is compressed again or searched for keys, which costs more than validation.
+pub(in crate::api) const REWORK_WEIGHT: usize = 8;
+
 /// What the validation of one request may still spend.
-pub(super) struct Budget {
+pub(in crate::api) struct Budget {
     /// Decompressed bytes.
-    bytes: u64,
+    pub bytes: u64,
     /// Records that the response may name as faulty.
     pub record_errors: usize,
     /// Set when a batch was refused because it decompresses to too many bytes.

@@ -51,7 +51,7 @@ pub static LIST_OFFSETS: Schema = shape(
     &[
         all(I32),
         since(2, I8),
-        all(Structs(&[all(Str), all(Structs(&[all(I32), since(4, I32), all(I64)]))])),
+        all(Structs(&[all(Str), all(Structs(&[all(I32), since(4, I32), all(I64), until(0, I32)]))])),
         since(10, I32),
     ],
 );
@@ -69,7 +69,7 @@ pub static OFFSET_COMMIT: Schema = shape(
         since(1, Str),
         since(7, Str),
         between(2, 4, I64),
-        all(Structs(&[all(Str), all(Structs(&[all(I32), all(I64), since(6, I32), all(Str)]))])),
+        all(Structs(&[all(Str), all(Structs(&[all(I32), all(I64), since(6, I32), between(1, 1, I64), all(Str)]))])),
     ],
 );
 

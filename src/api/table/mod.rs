@@ -16,12 +16,12 @@ use row::{ApiRow, row};
 pub static APIS: &[ApiRow] = &[
     row(ApiKey::Produce, produce::handle, IN_HANDLER).served_from(3).writes(),
     row(ApiKey::Fetch, fetch::handle, IN_HANDLER),
-    row(ApiKey::ListOffsets, topics::list_offsets::handle, rule!(topics::list_offsets)),
+    row(ApiKey::ListOffsets, topics::list_offsets::handle, rule!(topics::list_offsets)).served_from(1),
     row(ApiKey::Metadata, cluster::metadata::handle, rule!(metadata::metadata))
         .needs_leader(If(when::creates_topic))
         .needs_current_state(If(when::asks_for_topics))
         .names_nodes(),
-    row(ApiKey::OffsetCommit, groups::offsets::commit, rule!(groups::commit)).writes(),
+    row(ApiKey::OffsetCommit, groups::offsets::commit, rule!(groups::commit)).served_from(2).writes(),
     row(ApiKey::OffsetFetch, groups::offsets::fetch, rule!(groups::fetch)),
     row(ApiKey::FindCoordinator, cluster::find_coordinator, rule!(metadata::find_coordinator))
         .answered_by_proxy(|_| true),
@@ -33,25 +33,35 @@ pub static APIS: &[ApiRow] = &[
     row(ApiKey::ListGroups, groups::admin::list, rule!(groups::list)),
     row(ApiKey::SaslHandshake, sasl::handshake, OPEN).answered_by_proxy(|_| true),
     row(ApiKey::ApiVersions, cluster::api_versions::handle, OPEN).answered_by_proxy(|_| true),
-    row(ApiKey::CreateTopics, topics::create, rule!(topics::create)).writes().needs_leader(Always),
-    row(ApiKey::DeleteTopics, topics::delete, rule!(topics::delete)).writes().needs_leader(Always),
+    row(ApiKey::CreateTopics, topics::create, rule!(topics::create)).served_from(2).writes().needs_leader(Always),
+    row(ApiKey::DeleteTopics, topics::delete, rule!(topics::delete)).served_from(1).writes().needs_leader(Always),
     row(ApiKey::DeleteRecords, topics::delete_records::handle, rule!(topics::delete_records)).writes(),
     row(ApiKey::InitProducerId, transactions::init, rule!(transactions::init))
         .writes()
         .needs_leader(If(when::has_no_transactional_id)),
-    row(ApiKey::OffsetForLeaderEpoch, topics::list_offsets::handle_leader_epoch, rule!(topics::leader_epoch)),
+    row(ApiKey::OffsetForLeaderEpoch, topics::list_offsets::handle_leader_epoch, rule!(topics::leader_epoch))
+        .served_from(2),
     row(ApiKey::AddPartitionsToTxn, transactions::add_partitions, rule!(transactions::add_partitions)).writes(),
     row(ApiKey::AddOffsetsToTxn, transactions::add_offsets, rule!(transactions::add_offsets)).writes(),
     row(ApiKey::EndTxn, transactions::end, rule!(transactions::end)).writes(),
     row(ApiKey::TxnOffsetCommit, transactions::commit_offsets, rule!(transactions::commit_offsets)).writes(),
-    row(ApiKey::DescribeAcls, acls::describe, rule!(cluster::describe_acls)).needs_leader(If(when::has_authorizer)),
-    row(ApiKey::CreateAcls, acls::create, rule!(cluster::create_acls)).writes().needs_leader(If(when::has_authorizer)),
-    row(ApiKey::DeleteAcls, acls::delete, rule!(cluster::delete_acls)).writes().needs_leader(If(when::has_authorizer)),
+    row(ApiKey::DescribeAcls, acls::describe, rule!(cluster::describe_acls))
+        .served_from(1)
+        .needs_leader(If(when::has_authorizer)),
+    row(ApiKey::CreateAcls, acls::create, rule!(cluster::create_acls))
+        .served_from(1)
+        .writes()
+        .needs_leader(If(when::has_authorizer)),
+    row(ApiKey::DeleteAcls, acls::delete, rule!(cluster::delete_acls))
+        .served_from(1)
+        .writes()
+        .needs_leader(If(when::has_authorizer)),
     row(ApiKey::DescribeConfigs, configs::handle, rule!(topics::describe_configs))
+        .served_from(1)
         .needs_current_state(If(when::names_no_broker))
         .answered_by_proxy(when::names_broker),
     row(ApiKey::AlterConfigs, configs::alter::replace, rule!(topics::alter_configs)).writes().needs_leader(Always),
-    row(ApiKey::DescribeLogDirs, cluster::log_dirs::handle, rule!(cluster::describe_log_dirs)),
+    row(ApiKey::DescribeLogDirs, cluster::log_dirs::handle, rule!(cluster::describe_log_dirs)).served_from(1),
     row(ApiKey::SaslAuthenticate, sasl::authenticate, OPEN).answered_by_proxy(|_| true),
     row(ApiKey::CreatePartitions, topics::create_partitions::handle, rule!(topics::create_partitions))
         .writes()

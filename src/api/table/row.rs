@@ -16,11 +16,11 @@ pub struct ApiRow {
     pub key: ApiKey,
     /// Kafka's name for it.
     pub name: &'static str,
-    /// Lowest version advertised.
+    /// Lowest version advertised and served.
     pub min: i16,
     /// Highest version advertised and served.
     pub max: i16,
-    /// Lowest version served; differs from `min` only for Produce (KAFKA-18659).
+    /// Lowest version that the handler decodes. An older request is first rewritten to it.
     pub served_from: i16,
     /// The request's schema, which is checked before decoding.
     pub shape: &'static Schema,

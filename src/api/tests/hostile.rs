@@ -15,6 +15,7 @@ use super::*;
 use crate::api::cluster::metadata::sample;
 use crate::testing::fuzz::{cases, damage, damaged, held_by};
 use crate::types::keys::sample as keyed;
+use crate::types::records::message_sets::tests::{message, wrapped};
 use crate::types::{ConnectionId, TopicId};
 
 /// What a request of some KiB may take: the largest pattern that is compiled, and serving threads' buffers.
@@ -71,7 +72,7 @@ impl Choices<'_> {
             keyed::batch(producer, sequence, transactional, 0, &["-", "-"]).bytes().clone()
         };
         let codec = self.of(&[0_i16, 1, 2, 3, 4]);
-        match self.next() % 8 {
+        match self.next() % 10 {
             0 => Some(batch((-1, -1), -1, false)),
             1 => None,
             2 => Some(Bytes::new()),
@@ -84,6 +85,8 @@ impl Choices<'_> {
             5 => Some(keyed::batch((-1, -1), -1, false, codec, &["a", "b", "a"]).bytes().clone()),
             // What a consumer says of itself: version 0, the topic `t`, no user data.
             6 => Some(Bytes::from_static(b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff")),
+            7 => Some(message(self.of(&[0, 1]), codec, b"v").into()),
+            8 => Some(wrapped(self.of(&[0, 1]), codec, &message(self.of(&[0, 1]), 0, b"v")).into()),
             _ => Some(Bytes::from_static(b"\x7f\xff\xff\xff")),
         }
     }
@@ -202,9 +205,11 @@ proptest! {
 
     #[test]
     fn decoding_a_damaged_request_takes_memory_bounded_by_its_size(hostile in hostile()) {
-        let Hostile { row, version, frame, .. } = hostile;
+        let Hostile { row, frame, .. } = hostile;
         let mut body = Bytes::from(frame);
         let (_, held) = held_by(|| {
+            let Frame { version, bytes, .. } = old_versions::decodable(&Frame::parse(body.clone()).ok()?)?;
+            body = bytes;
             decode_header(CATALOG.iter().find(|spec| spec.key == row.key)?, version, &mut body).ok()?;
             row.shape.check(version, &body).ok()?;
             round_trip_of(row.key, &body, version)

@@ -159,6 +159,21 @@ fn request_schemas_match_the_generated_decoder_in_every_version() {
 }
 
 #[test]
+fn every_old_request_is_rewritten_to_one_that_the_generated_decoder_reads_whole() {
+    for row in APIS {
+        for version in row.min..row.served_from {
+            let old = [&frame(row.key as i16, version)[..], b"\0\x02me", &sample(row.shape, version)[..]].concat();
+            let rewritten = |bytes: &[u8]| old_versions::decodable(&Frame::parse(bytes.to_vec().into()).ok()?);
+            let new = rewritten(&old).unwrap();
+            assert_eq!((new.version, new.client_id()), (row.served_from, "me"));
+            let body = new.body().unwrap();
+            assert_eq!(round_trip_of(row.key, &body, new.version), Some((body, 0)), "{} v{version}", row.name);
+            assert!((0..old.len()).all(|cut| rewritten(&old[..cut]).is_none()), "{} v{version}", row.name);
+        }
+    }
+}
+
+#[test]
 fn a_request_truncated_at_any_byte_fails_the_schema_check() {
     for (key, min, max, shape) in shapes() {
         for version in min..=max {

@@ -4,6 +4,7 @@
 //! codec libraries.
 
 pub(crate) mod aborted;
+pub(crate) mod message_sets;
 pub(crate) mod owned;
 pub(crate) mod partitioner;
 pub(crate) mod reader;
