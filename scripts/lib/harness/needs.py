@@ -18,6 +18,11 @@ SPECIAL = {
     "seaweedfs": ("type weed || type micromamba", "weed 4.09 on the PATH, or micromamba"),
     "terraform-provider-kafka": ("type terraform-provider-kafka", "a release of Mongey's provider on the PATH"),
     "topicctl": ("type topicctl", "a release of topicctl 2 on the PATH"),
+    "ruby-kafka": ("ruby -r kafka -e ''", "gem install ruby-kafka -v 1.5.0"),
+    "lua-resty-kafka": (
+        "ls /usr/lib/nginx/modules/ngx_http_lua_module.so /usr/share/lua/5.1/*/kafka",
+        "apt-get install libnginx-mod-http-lua lua-nginx-kafka",
+    ),
     "postgresql": ("ls /usr/lib/postgresql/*/bin/initdb", "apt-get install postgresql"),
     "librdkafka": ("cc -E - <<<'#include <librdkafka/rdkafka.h>'", "apt-get install librdkafka-dev"),
     "rapidjson": ("c++ -E -x c++ - <<<'#include <rapidjson/document.h>'", "apt-get install g++ rapidjson-dev"),
