@@ -3,7 +3,8 @@
 //! - `redpanda_kafka_handler_latency_seconds{handler}` for every API.
 //! - `redpanda_kafka_request_latency_seconds{redpanda_request}` for produce and consume, without a fetch's long poll.
 //! - Bytes and records per topic.
-//! - `katomic_api_errors_total{api,error}` and `katomic_fetch_holds_total{result}`.
+//! - `katomic_api_errors_total{api,error}` and `katomic_api_unsupported_total{api}`.
+//! - `katomic_fetch_holds_total{result}`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -81,6 +82,11 @@ pub fn count_error(api: ApiKey, error: ResponseError) {
     counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "kafka").increment(1);
 }
 
+/// Counts a request of an API or a version that is not served.
+pub(super) fn count_unsupported(api: String) {
+    counter!("katomic_api_unsupported_total", "api" => api).increment(1);
+}
+
 /// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
@@ -132,7 +138,7 @@ fn of(id: TopicId, name: &str) -> Arc<TopicMetrics> {
 
 /// Renders the counters of existing topics in Prometheus text format, and drops those of deleted topics.
 pub fn topics_page(machine: &Machine) -> String {
-    page_of(|id| machine.topics().get(id).is_some())
+    page_of(|id| machine.topics().readable(id).is_some())
 }
 
 fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
@@ -189,6 +195,7 @@ pub(crate) fn describe_metrics() {
         "Latency of Produce and Fetch requests, without the wait of a long poll"
     );
     describe_counter!("katomic_api_errors_total", "Errors returned to clients, by API and Kafka error");
+    describe_counter!("katomic_api_unsupported_total", "Requests of an API or a version that is not served, by API");
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ pub use super::raft::commits::codec::{Commit, Input, Span};
 use super::{Archiving, Log};
 use crate::segments::{Segments, Stable};
 use crate::state::Machine;
+pub use crate::state::offsets_topic::follower::OffsetsFollower;
 use crate::state::queues::ShareGroup;
 use crate::store::{BLOCK_BYTES, Store, StoreError};
 use crate::types::{Offset, TopicPartition};

@@ -8,6 +8,7 @@
 mod cold;
 pub(crate) mod committed;
 mod memory;
+pub(crate) mod offsets_topic;
 mod partition;
 mod plan;
 pub mod sessions;
@@ -34,10 +35,15 @@ use crate::config::limits::ANSWERS_BYTES_MAX;
 pub use crate::segments::{Bounds, FileRange, ReadBatches, ReadPiece, SegmentError};
 use crate::segments::{Pin, Segments};
 pub(crate) use crate::segments::{Span, Stable};
+use crate::state::offsets_topic::PARTITION as OFFSETS;
+use crate::state::offsets_topic::view::OffsetsView;
 use crate::types::{LogIndex, Offset, TopicPartition};
 
 /// Up to this many partitions, reading them twice costs less than registering a fetch that need not wait.
 const READ_FIRST_PARTITIONS_MAX: usize = 4;
+
+/// Returns `__consumer_offsets` as it is now. Only a fetch that names it calls this.
+pub(crate) type Offsets<'a> = &'a (dyn Fn() -> Option<OffsetsView> + Sync);
 
 /// A fetch, without Kafka structs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,18 +159,24 @@ impl Reader {
 
     /// Runs a fetch at an isolation level. An offset between the last stable offset and the high watermark waits.
     pub(crate) async fn fetch_at(&self, fetch: Fetch, isolation: Isolation) -> Reads {
-        self.fetch_watching(fetch, isolation, &mut Watched::default()).await
+        self.fetch_watching(fetch, isolation, &mut Watched::default(), &|| None).await
     }
 
     /// Runs a fetch of a session. An idle partition that changes meanwhile is appended to the result.
-    pub(crate) async fn fetch_watching(&self, fetch: Fetch, isolation: Isolation, watched: &mut Watched) -> Reads {
+    pub(crate) async fn fetch_watching(
+        &self,
+        fetch: Fetch,
+        isolation: Isolation,
+        watched: &mut Watched,
+        offsets: Offsets<'_>,
+    ) -> Reads {
         let deadline = Instant::now() + fetch.wait_max;
         let (mut waited, mut may_wait) = (Duration::ZERO, !fetch.wait_max.is_zero());
         may_wait &= !fetch.partitions.is_empty() || watched.has_idle();
         let mut pass = Arc::new(Pass { fetch, ends: Vec::new() });
         // A reader with a backlog needs no registration.
         if !watched.is_kept() && (!may_wait || pass.fetch.partitions.len() <= READ_FIRST_PARTITIONS_MAX) {
-            let gathered = self.read_once(&pass, isolation, self.segments.pin()).await;
+            let gathered = self.read_once(&pass, isolation, offsets, self.segments.pin()).await;
             if !may_wait || gathered.satisfies(&pass.fetch) {
                 return gathered.answered(waited);
             }
@@ -175,12 +187,12 @@ impl Reader {
             let Pass { fetch, ends } = Arc::make_mut(&mut pass);
             let Some((pin, changed)) = watched.pin(&watch, &self.segments, &mut fetch.partitions) else {
                 watch.wake_next();
-                return self.read_once(&pass, isolation, self.segments.pin()).await.answered(waited);
+                return self.read_once(&pass, isolation, offsets, self.segments.pin()).await.answered(waited);
             };
             for (end, of) in ends.iter_mut().zip(&fetch.partitions) {
                 end.take_if(|_| changed.binary_search(&of.partition).is_ok());
             }
-            let gathered = self.read_once(&pass, isolation, pin).await;
+            let gathered = self.read_once(&pass, isolation, offsets, pin).await;
             let began = Instant::now();
             if !may_wait || began >= deadline || gathered.satisfies(&pass.fetch) {
                 return gathered.answered(waited);
@@ -216,12 +228,16 @@ impl Reader {
     }
 
     /// Reads once, at the pinned index: from memory if possible, otherwise on a blocking thread.
-    async fn read_once(&self, pass: &Arc<Pass>, isolation: Isolation, pin: Pin) -> Gathered {
+    async fn read_once(&self, pass: &Arc<Pass>, isolation: Isolation, offsets: Offsets<'_>, pin: Pin) -> Gathered {
         let fetch = &pass.fetch;
         let view = View { visible: pin.visible(), isolation, may_be_ahead: fetch.may_be_ahead };
         let share = self.memory.take(fetch.bytes_at_most());
         let bytes_max = share.bytes();
+        let offsets = fetch.partitions.iter().find(|of| of.partition == OFFSETS).and_then(|_| offsets().map(Box::new));
         let in_memory = pass.gather(bytes_max, |params| {
+            if params.of.partition == OFFSETS {
+                return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, false);
+            }
             view.read(&self.segments, params, |visible, span| {
                 self.segments.read_tail(params.of.partition, visible, span).transpose()
             })
@@ -233,6 +249,9 @@ impl Reader {
         let read = tokio::task::spawn_blocking(move || {
             let _pin = pin;
             let gathered = pass.gather(bytes_max, |params| {
+                if params.of.partition == OFFSETS {
+                    return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, true);
+                }
                 view.read(&segments, params, |visible, span| {
                     let local = segments.read_local(params.of.partition, visible, span);
                     Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span)))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use katomic::log::entry;
-use katomic::log::simulation::Applied;
+use katomic::log::simulation::{Applied, OffsetsFollower};
 use katomic::state::Machine;
 use katomic::state::command::atomic::AtomicResult;
 use katomic::state::command::{Command, Fused, InitProducerId, OffsetWrite, Outcome};
@@ -132,6 +132,7 @@ pub struct Oracle {
     pub send_order: SendOrder,
     pub queues: Queues,
     pub commits: Commits,
+    pub offsets_reader: OffsetsFollower,
     /// The id and the phase of the link.
     pub link: Option<(LogIndex, Phase)>,
     pub batches: BTreeMap<BatchNumber, Sent>,
@@ -279,6 +280,7 @@ impl Oracle {
             self.follow(applied, &records);
         }
         invariants::commit_ring::applied(&mut self.commits, applied, &records);
+        invariants::offsets_topic::applied(&mut self.offsets_reader, applied);
         self.canon.push(canon);
         self.states.iter_mut().for_each(|states| states.push(applied.machine.clone()));
     }

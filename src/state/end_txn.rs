@@ -42,7 +42,7 @@ impl Machine {
             return Err(Refusal::TransactionLost);
         }
         let written = commit.offsets.iter().flat_map(|staged| &staged.offsets);
-        if written.into_iter().any(|offset| self.topics.partition(offset.of).is_none()) {
+        if written.into_iter().any(|offset| !self.topics.is_readable(offset.of)) {
             return Err(Refusal::TransactionLost);
         }
         // Nothing below can fail, so the commit is atomic.

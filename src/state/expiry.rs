@@ -2,8 +2,8 @@
 //!
 //! The lists are only candidates: anything used at or after `idle_since_ms` is kept.
 
-use super::command::{Expire, FeatureLevel};
-use super::groups::GroupChange;
+use super::command::{DeletedOffsets, Expire, FeatureLevel};
+use super::groups::{GroupAction, GroupChange};
 use super::transactions::TransactionalId;
 use super::{At, Machine};
 
@@ -48,6 +48,13 @@ impl Machine {
     /// Applies a change of a group's members, and remembers until when the group had any.
     pub(crate) fn apply_group_change(&mut self, now_ms: i64, change: &GroupChange) {
         let (id, before) = (&change.group, self.groups.last_member_ms(&change.group, now_ms));
+        match change.action {
+            GroupAction::Update(_) => self.group_offsets.numbering.note_members(id, now_ms),
+            GroupAction::Delete if self.groups.get(id).is_some() => {
+                self.group_offsets.numbering.note_group_removal(id, now_ms)
+            }
+            GroupAction::Delete | GroupAction::Stage => {}
+        }
         self.groups.apply(change);
         if self.feature_level >= FeatureLevel::AGEING {
             self.groups.note_change(id, now_ms);
@@ -55,6 +62,17 @@ impl Machine {
                 self.group_offsets.keep_from(id, last_ms);
             }
         }
+    }
+
+    /// Applies DeleteGroups and OffsetDelete.
+    pub(super) fn apply_delete_offsets(&mut self, at: At, gone: &[DeletedOffsets]) {
+        for DeletedOffsets { group, partitions } in gone {
+            if partitions.is_none() && self.groups.apply_delete(group) {
+                self.group_offsets.numbering.note_group_removal(group, at.now_ms);
+            }
+        }
+        gone.iter().for_each(|it| self.await_offsets_of(at, &it.group));
+        self.group_offsets.apply_delete(gone);
     }
 
     /// Counts every group as one that has had members until now, because the state does not say otherwise.

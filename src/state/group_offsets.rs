@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::At;
 use super::ages::after;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
+use super::offsets_topic::Numbering;
 use super::ordered::{ordered, packed};
 use super::topics::Topics;
 use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition};
@@ -56,6 +57,7 @@ pub(super) const DELETION_WORK_MAX: usize = if cfg!(test) { 1_000 } else { 20_00
 const GROUP_WORK: usize = 40;
 
 /// Estimated memory overhead of an offset (without its metadata) and of a group (without its name and offsets).
+/// Record offsets in `__consumer_offsets` depend on them, so replicas with other values would diverge.
 const OFFSET_BYTES: usize = 160;
 const GROUP_BYTES: usize = 256;
 
@@ -76,6 +78,9 @@ pub struct GroupOffsetsTable {
     /// The groups with offsets of each topic. It is derived in the same way.
     #[serde(skip)]
     by_topic: imbl::OrdSet<(TopicId, String)>,
+    /// The record offsets in `__consumer_offsets`. State format 14 stores them.
+    #[serde(skip)]
+    pub(super) numbering: Numbering,
 }
 
 impl GroupOffsetsTable {
@@ -100,11 +105,21 @@ impl GroupOffsetsTable {
             GROUP_BYTES + name.len() + state.offsets.values().map(CommittedOffset::bytes).sum::<usize>()
         };
         self.bytes = self.iter().map(of_group).sum();
+        self.numbering.index();
         for (group, state) in &self.groups {
             let mut last = None;
             let topics = state.offsets.keys().map(|of| of.topic).filter(|topic| last.replace(*topic) != Some(*topic));
             self.by_topic.extend(topics.map(|topic| (topic, group.clone())));
         }
+    }
+
+    /// Returns an upper bound for the number of offsets and groups together, which is the same on every replica.
+    pub(super) fn count_at_most(&self) -> usize {
+        self.bytes / OFFSET_BYTES
+    }
+
+    pub(super) fn has_topic(&self, topic: TopicId) -> bool {
+        self.by_topic.get_next(&(topic, String::new())).is_some_and(|it| it.0 == topic)
     }
 
     pub(crate) fn group_count(&self) -> usize {
@@ -136,7 +151,9 @@ impl GroupOffsetsTable {
     ) -> Vec<Result<(), Refusal>> {
         let bytes_before = self.bytes;
         let mut write_one = |write: &OffsetWrite| {
-            topics.partition(write.of).ok_or(Refusal::UnknownTopicOrPartition)?;
+            if !topics.is_readable(write.of) {
+                return Err(Refusal::UnknownTopicOrPartition);
+            }
             self.put(at.now_ms, stamp, &commit.group, write);
             Ok(())
         };
@@ -186,6 +203,7 @@ impl GroupOffsetsTable {
             index,
         };
         self.bytes += committed.bytes();
+        self.numbering.note_commit(group, write.of);
         if let Some(state) = self.groups.get_mut(group) {
             if let Some(before) = Arc::make_mut(state).offsets.insert(write.of, committed) {
                 self.bytes -= before.bytes();
@@ -223,8 +241,12 @@ impl GroupOffsetsTable {
     fn remove(&mut self, group: &str, partitions: &[TopicPartition]) {
         let Some(state) = self.groups.get_mut(group) else { return };
         let state = Arc::make_mut(state);
-        let removed = partitions.iter().filter_map(|partition| state.offsets.remove(partition));
-        self.bytes -= removed.map(|offset| offset.bytes()).sum::<usize>();
+        let mut removed = Vec::new();
+        for (of, offset) in partitions.iter().filter_map(|partition| state.offsets.remove_entry(partition)) {
+            self.bytes -= offset.bytes();
+            removed.push(of);
+        }
+        self.numbering.note_removal(group, removed);
         for of_topic in partitions.chunk_by(|one, next| one.topic == next.topic) {
             if state.partitions_of(of_topic[0].topic).next().is_none() {
                 self.by_topic.remove(&(of_topic[0].topic, group.to_owned()));
@@ -241,7 +263,8 @@ impl GroupOffsetsTable {
         for of_group in listed.chunk_by(|one, next| one.0 == next.0) {
             let Some(state) = self.group(&of_group[0].0) else { continue };
             let is_idle = |of: &TopicPartition| state.offsets.get(of).is_some_and(|it| it.committed_ms < idle_since_ms);
-            let gone = of_group.iter().map(|(_, of)| *of).filter(|of| is_idle(of) || topics.get(of.topic).is_none());
+            let gone =
+                of_group.iter().map(|(_, of)| *of).filter(|of| is_idle(of) || topics.readable(of.topic).is_none());
             self.remove(&of_group[0].0, &gone.collect::<Vec<_>>());
         }
     }

@@ -260,12 +260,14 @@ impl GroupsTable {
         }
     }
 
-    /// Removes a group that DeleteGroups names if it is empty, in the same entry as its offsets.
-    pub(super) fn apply_delete(&mut self, group: &str) {
-        if self.get(group).is_some_and(|stored| stored.members.is_empty()) {
+    /// Removes a group that DeleteGroups names if it is empty, in the same entry as its offsets. Returns whether it was.
+    pub(super) fn apply_delete(&mut self, group: &str) -> bool {
+        let is_empty = self.get(group).is_some_and(|stored| stored.members.is_empty());
+        if is_empty {
             self.groups.remove(group);
             self.vacancies.by_group.remove(group);
         }
+        is_empty
     }
 
     /// Drops the unfinished writes of the previous leader.

@@ -30,6 +30,7 @@ pub mod group_offsets;
 pub mod groups;
 pub mod handover;
 pub(crate) mod link;
+pub(crate) mod offsets_topic;
 pub(crate) mod open;
 mod ordered;
 pub mod outbox;
@@ -125,6 +126,7 @@ impl Machine {
         let mut effects = Effects { now_ms: entry.now_ms, ..Effects::default() };
         let outcome = self.apply_command(at, &entry.command, &mut effects);
         self.append_markers(at, &mut effects);
+        self.add_tombstones(at.now_ms);
         let moves_rows = !(effects.trimmed.is_empty() && effects.deleted.is_empty() && effects.reconfigured.is_empty());
         if moves_rows && !self.archive.is_unused() {
             self.follow_in_archive(at, &mut effects);
@@ -185,11 +187,7 @@ impl Machine {
             Command::Expire(expire) => done(self.apply_expire(at, expire)),
             Command::TrimPartitions(trims) => self.apply_trim(trims, effects),
             Command::DeleteRecords(trims) => self.apply_delete_records(trims, effects),
-            Command::DeleteOffsets(gone) => {
-                gone.iter().filter(|it| it.partitions.is_none()).for_each(|it| self.groups.apply_delete(&it.group));
-                gone.iter().for_each(|it| self.await_offsets_of(at, &it.group));
-                done(self.group_offsets.apply_delete(gone))
-            }
+            Command::DeleteOffsets(gone) => done(self.apply_delete_offsets(at, gone)),
             Command::Compact(list) => done(self.apply_compact(list, effects)),
             Command::FusedArm(arm) => Outcome::Fused(self.outbox.apply_arm(at, arm)),
             Command::Fused(fused) => Outcome::Fused(self.apply_fused(at, at.index, fused, effects)),
@@ -241,6 +239,9 @@ impl Machine {
                     let at = At { index, term, now_ms: 0 };
                     self.skip_lost_ids(at);
                     self.share_groups.replace_epochs(at);
+                    if self.feature_level >= FeatureLevel::OFFSETS_TOPIC {
+                        self.inherit_offsets(term.0 - last_term.0, at.now_ms);
+                    }
                 }
             }
         }

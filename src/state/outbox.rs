@@ -104,7 +104,7 @@ impl Machine {
             return Err(Refusal::UnknownMemberId);
         }
         let mut written = fused.offsets.iter().flat_map(|group| &group.offsets);
-        if written.any(|offset| self.topics.partition(offset.of).is_none()) {
+        if written.any(|offset| !self.topics.is_readable(offset.of)) {
             return Err(Refusal::UnknownMemberId);
         }
         // Nothing below can fail, so the entry is atomic.

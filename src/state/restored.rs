@@ -25,7 +25,9 @@ impl Machine {
         self.producers.next_producer_id += PRODUCER_ID_STEP;
         // Two restores of one backup must not give out the same ids either.
         self.draw_producer_ids(at);
-        self.groups = Default::default();
+        for (group, _) in std::mem::take(&mut self.groups).iter() {
+            self.group_offsets.numbering.note_group_removal(group, at.now_ms);
+        }
         if self.feature_level >= FeatureLevel::AGEING {
             self.restart_group_retention(at.now_ms);
         }

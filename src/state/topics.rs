@@ -95,6 +95,9 @@ pub struct Topics {
     /// Derived when a checkpoint is loaded.
     #[serde(skip)]
     pub(super) counts: Counts,
+    /// The view `__consumer_offsets`, which is in none of the maps. It is derived from the feature level.
+    #[serde(skip)]
+    pub(super) offsets_topic: Option<Arc<Topic>>,
 }
 
 /// The partitions of all topics, and of the deduplicated ones.
@@ -335,6 +338,11 @@ impl Machine {
     /// Deletes topics with their committed offsets and deduplication keys. A topic's id never returns, so from feature
     /// level 4 on the producers' sequences are left to expiry.
     pub(super) fn apply_delete_topics(&mut self, ids: &[TopicId], effects: &mut Effects) -> Outcome {
+        for topic in ids.iter().filter_map(|id| self.topics.get(*id)) {
+            if self.group_offsets.has_topic(topic.id) {
+                self.group_offsets.numbering.note_topic_deletion(topic);
+            }
+        }
         let results: Vec<_> = ids.iter().map(|id| self.topics.remove(*id)).collect();
         effects.deleted.extend(results.iter().flatten());
         if !effects.deleted.is_empty() {

@@ -117,7 +117,7 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     // A small record may still fit into what was too little for one of these.
     let one_more = batch(NO_PID, -1, &[&"x".repeat(VALUE_BYTES + 100)]);
     assert_eq!(client.produce(&topic, one_more).error_code, STORAGE_ERROR);
-    assert_eq!(client.ask(&MetadataRequest::default().with_topics(None), 9).expect("an answer").topics.len(), 1);
+    assert_eq!(client.ask(&MetadataRequest::default().with_topics(None), 9).expect("an answer").topics.len(), 2);
     assert_kept(&mut client, &topic, &acknowledged);
     make_room(&mut client, &topic);
     assert_kept(&mut client, &topic, &acknowledged);

@@ -1,5 +1,7 @@
 //! Error codes of OffsetCommit, OffsetFetch, TxnOffsetCommit and FindCoordinator, in every version.
 
+pub mod view;
+
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;
 

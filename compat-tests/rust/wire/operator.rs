@@ -9,6 +9,7 @@ mod histories;
 mod load;
 mod losses;
 mod mirrors;
+mod monitor;
 mod one_round;
 mod page;
 mod real;

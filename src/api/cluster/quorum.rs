@@ -193,7 +193,7 @@ fn requested_partitions(request: &ElectLeadersRequest, machine: &Machine) -> Req
         return all.collect();
     };
     let topic = |topic: &kafka_protocol::messages::elect_leaders_request::TopicPartitions| {
-        let known = machine.topics().named(&topic.topic).map_or(0, |topic| topic.partitions.len());
+        let known = machine.topics().readable_named(&topic.topic).map_or(0, |topic| topic.partitions.len());
         let numbers: BTreeSet<i32> = topic.partitions.iter().copied().collect_tree();
         let exists = |number: i32| usize::try_from(number).is_ok_and(|number| number < known);
         (topic.topic.clone(), numbers.into_iter().map(|number| (number, exists(number))).collect())

@@ -29,10 +29,10 @@ use crate::config::cluster;
 use crate::config::limits::{ENTRY_METADATA_BYTES_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::queues::QueueRequest;
 use crate::leader::request::{Request, Response};
-use crate::state::Machine;
 use crate::state::command::queue::GroupConfigChange;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::types::settings::declared::{self, REPLICATION_FACTOR};
 use crate::types::settings::group::GroupDefaults;
 use crate::types::settings::names::{self, BROKER_NAMES};
@@ -225,6 +225,9 @@ fn changes(
     let (resource, given, wanted) = match requested.kind {
         TOPIC => {
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
+            if machine.topics().is_view(name) {
+                return Err((E::InvalidTopicException, offsets_topic::READ_ONLY.into()));
+            }
             let unknown = || (E::UnknownTopicOrPartition, format!("The topic '{name}' does not exist."));
             let topic = machine.topics().named(name).ok_or_else(unknown)?;
             let wanted = of_topic(requested, topic, machine, of_node, members)?;

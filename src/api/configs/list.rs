@@ -42,7 +42,7 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     if requested.contains(&TOPIC) {
         let topics = call.api.log.read(|machine| machine.topics().clone());
-        resources.extend(topics.iter().map(|topic| resource(TOPIC, topic.name.clone())));
+        resources.extend(topics.all_readable().map(|topic| resource(TOPIC, topic.name.clone())));
     }
     if requested.contains(&GROUP) {
         let groups = call.api.log.read(|machine| machine.share_groups().clone());

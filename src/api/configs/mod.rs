@@ -108,7 +108,7 @@ fn values(
         TOPIC => {
             check_name(name).map_err(|message| (E::InvalidTopicException, message))?;
             let unknown = || (E::UnknownTopicOrPartition, "This server does not host this topic-partition.".to_owned());
-            let topic = topics.named(name).ok_or_else(unknown)?;
+            let topic = topics.readable_named(name).ok_or_else(unknown)?;
             let given = declared::settings(&topic.configs);
             let mut values: Vec<_> = topic_values(&given, |name| of_brokers(configs, settings, name)).collect();
             // Redpanda's names may have made it tiered. A tool that writes the description back must not undo that.

@@ -79,7 +79,7 @@ pub(super) fn add_resumed(api: &Api, watched: &mut Watched, partitions: &mut Vec
     api.lockstep.also_fetched(watched.resumed.iter().map(|(_, wanted, of)| (*of, wanted.from)));
     api.log.read(|machine| {
         for (named, wanted, of) in watched.resumed.drain(..) {
-            let metrics = machine.topics().get(of.topic).map(|topic| metrics::of_topic(topic));
+            let metrics = machine.topics().readable(of.topic).map(|topic| metrics::of_topic(topic));
             partitions.push(PartitionParams { named, wanted, metrics, refused: None, redirect: None });
         }
     });
@@ -116,7 +116,7 @@ pub(super) fn plan(
         if !may_read {
             return Err(E::TopicAuthorizationFailed);
         }
-        let topic = session::topic_ref(key).resolve_for(machine, access.as_ref(), Operation::Read)?;
+        let topic = session::topic_ref(key).resolve_with_view(machine, access.as_ref(), Operation::Read)?;
         // OFFSET_OUT_OF_RANGE would make a consumer of the original give up its position.
         if topic.is_some_and(|topic| topic.is_being_restored()) {
             return Err(E::UnknownTopicOrPartition);

@@ -47,6 +47,7 @@ use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
 use crate::read::sessions::{FetchContext, Sessions, Watched};
 use crate::read::{Fetch, FetchPartition, Isolation, PartitionRead, ReadPiece, Reads, SegmentError, Share};
+use crate::state::{Machine, offsets_topic};
 use crate::types::Offset;
 use checks::{Conditions, PartitionParams, ends_the_wait, plan};
 use encoder::{LEADER_HINTS, PartitionAnswer};
@@ -110,7 +111,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         fetch.wait_max = Duration::ZERO;
     }
     if is_empty || context.redirects {
-        let looked_up = call.api.reader.look_up_stable(&fetch.partitions);
+        let looked_up = look_up(call.api, &fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
             metrics::fetch_answered(began.elapsed());
             context.read(call.api, role, &requested);
@@ -165,7 +166,8 @@ async fn read(
         held_for = began.elapsed();
         fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
     }
-    let mut answered = api.reader.fetch_watching(fetch, isolation, &mut requested.watched).await;
+    let offsets = || api.log.read(Machine::offsets_view);
+    let mut answered = api.reader.fetch_watching(fetch, isolation, &mut requested.watched, &offsets).await;
     checks::add_resumed(api, &mut requested.watched, &mut requested.partitions);
     answered.waited += held_for;
     let found = || answered.fetched.iter().flat_map(|found| &found.result);
@@ -174,6 +176,16 @@ async fn read(
     }
     api.lockstep.answered(found().map(|batches| batches.bytes).sum(), Instant::now().into());
     answered
+}
+
+/// Returns the bounds of these partitions, and checks the offsets.
+fn look_up(api: &Api, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
+    let mut all = api.reader.look_up_stable(partitions);
+    if let Some(at) = partitions.iter().position(|of| of.partition == offsets_topic::PARTITION) {
+        let view = api.log.read(Machine::offsets_view);
+        all[at] = crate::read::offsets_topic::look_up(view.as_ref(), &partitions[at], false);
+    }
+    all
 }
 
 /// Returns false if this node read as the leader but has lost its lease, so that newer records may exist. A follower
@@ -194,7 +206,7 @@ async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [Partit
         return true;
     }
     let caught_up = api.cluster.caught_up_with_followers().await;
-    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(api.reader.look_up_stable(partitions)) {
+    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(look_up(api, partitions)) {
         if is_behind(found, of.from) {
             *found = now;
         }

@@ -17,6 +17,7 @@ use crate::leader::request::Response;
 use crate::leader::request::queues::{
     Assignment, DescribedShareGroup, QueueRequest, QueueResponse, ShareHeartbeat, ShareMember, ShareRequest,
 };
+use crate::state::offsets_topic;
 use crate::state::topics::Topics;
 use crate::types::Refusal;
 use crate::types::trees::CollectTree;
@@ -30,7 +31,10 @@ pub fn heartbeat(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ShareGroupHeartbeatRequest = call.decode("ShareGroupHeartbeat")?;
     let (version, caller, log) = (call.version, Arc::clone(call.caller), call.api.log.clone());
     let answer = ShareGroupHeartbeatResponse::default();
-    if let Some(fault) = fault_of(&request) {
+    let mut named = request.subscribed_topic_names.iter().flatten();
+    let names_view = named.any(|name| name.as_str() == offsets_topic::NAME)
+        && log.read(|machine| machine.topics().is_view(offsets_topic::NAME));
+    if let Some(fault) = fault_of(&request).or(names_view.then_some("A share group cannot read __consumer_offsets.")) {
         let refused =
             answer.with_error_code(errors::told(E::InvalidRequest, API)).with_error_message(Some(wire(fault)));
         return Ok(Reply::now(&refused, version));

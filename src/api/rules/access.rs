@@ -9,9 +9,9 @@ use metrics::{counter, describe_counter};
 use crate::api::errors::told;
 use crate::api::{Api, Call, Caller, TopicRef};
 use crate::config::log_throttle::LogThrottle;
-use crate::state::Machine;
 use crate::state::security::{NAME_BYTES_MAX, Security, Who};
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::tls::warn_of_second_name;
 use crate::types::acl::{
     CLUSTER, Operation, Policy, REGISTRY_PRINCIPAL, REGISTRY_TOPIC, ResourceType, SECOND_NAME, names,
@@ -54,14 +54,30 @@ impl Call<'_> {
 }
 
 impl TopicRef<'_> {
-    /// Returns the topic if it exists, unless the operation is denied. A name is checked whether it exists or not.
+    /// Does what [`TopicRef::resolve_with_view`] does, but refuses `__consumer_offsets`, as Kafka refuses a write to it.
     pub(in crate::api) fn resolve_for<'m>(
         &self,
         machine: &'m Machine,
         access: Option<&Access>,
         operation: Operation,
     ) -> Result<Option<&'m Arc<Topic>>, E> {
-        let topic = self.resolve(machine);
+        match self.resolve_with_view(machine, access, operation)? {
+            Some(topic) if topic.id == offsets_topic::ID => Err(E::InvalidTopicException),
+            topic => Ok(topic),
+        }
+    }
+
+    /// Returns the topic if it exists, unless the operation is denied. A name is checked whether it exists or not.
+    pub(in crate::api) fn resolve_with_view<'m>(
+        &self,
+        machine: &'m Machine,
+        access: Option<&Access>,
+        operation: Operation,
+    ) -> Result<Option<&'m Arc<Topic>>, E> {
+        let topic = match self {
+            TopicRef::Name(name) => machine.topics().readable_named(name),
+            TopicRef::Id(id) => machine.topics().readable_by_public_id(*id),
+        };
         let name = match self {
             TopicRef::Name(name) => Some(*name),
             TopicRef::Id(_) => topic.map(|topic| topic.name.as_str()),

@@ -83,7 +83,7 @@ pub fn describe_partitions(
     let all = request.topics.is_empty();
     if all {
         let topics = api.log.read(|machine| machine.topics().clone());
-        let visible = topics.iter().filter(|of| is_visible(access, &of.name));
+        let visible = topics.all_readable().filter(|of| is_visible(access, &of.name));
         request.topics = visible.map(|of| TopicRequest::default().with_name(TopicName(wire(&of.name)))).collect();
     }
     let from = request.cursor.as_ref().map(|cursor| cursor.topic_name.clone());

@@ -154,13 +154,16 @@ pub fn delete(request: &mut m::DeleteTopicsRequest, access: &Access, api: &Api) 
     let (leads, topics) = (api.cluster.serving().is_ok(), api.log.read(|machine| machine.topics().clone()));
     // An unknown id never reaches the handler, which might know it a moment later.
     let refusal = |name: Option<&TopicName>, id: Uuid| {
-        let known =
-            name.cloned().or_else(|| Some(TopicName(wire(&topics.by_public_id(TopicId(id.into_bytes()))?.name))));
+        let known = name
+            .cloned()
+            .or_else(|| Some(TopicName(wire(&topics.readable_by_public_id(TopicId(id.into_bytes()))?.name))));
         let (error, shown) = match known {
             None => (if leads { E::UnknownTopicId } else { E::NotController }, None),
             Some(known) if access.allows(Delete, topic(&known)) => return None,
             Some(known) if !is_visible(access, &known) => (E::TopicAuthorizationFailed, name.cloned()),
-            Some(known) if leads && topics.named(&known).is_none() => (E::UnknownTopicOrPartition, Some(known)),
+            Some(known) if leads && topics.readable_named(&known).is_none() => {
+                (E::UnknownTopicOrPartition, Some(known))
+            }
             Some(known) => (E::TopicAuthorizationFailed, Some(known)),
         };
         Some(DeletableTopicResult::default().with_name(shown).with_topic_id(id).with_error(access.code(error)))

@@ -18,7 +18,7 @@ pub fn creates_topic(api: &Api, version: i16, mut body: Bytes) -> bool {
         let mut named = metadata.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
         let may_create = (version < 4 || metadata.allow_auto_topic_creation)
             && api.log.read(|machine| api.settings.creates_topics(machine.configs()));
-        let known = |name: &str| api.log.read(|machine| machine.topics().named(name).is_some());
+        let known = |name: &str| api.log.read(|machine| machine.topics().readable_named(name).is_some());
         may_create && named.any(|name| !known(name.as_str()))
     })
 }

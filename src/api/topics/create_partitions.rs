@@ -21,9 +21,9 @@ use crate::api::resources::{registry, replicas};
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Request, Response};
-use crate::state::Machine;
 use crate::state::command::{ConfigChange, NewPartitions};
 use crate::state::topics::PARTITIONS_MAX;
+use crate::state::{Machine, offsets_topic};
 use crate::types::Refusal;
 
 /// Each topic of a request, in order, with its new partition count or its error.
@@ -124,6 +124,9 @@ fn plan_one(
     members: &[u64],
 ) -> Result<(NewPartitions, usize), Fault> {
     let refuse = |error, message: String| Err(fault(ApiKey::CreatePartitions, error, message));
+    if machine.topics().is_view(&topic.name) {
+        return refuse(E::InvalidTopicException, offsets_topic::READ_ONLY.into());
+    }
     let Some(known) = machine.topics().named(&topic.name) else {
         return refuse(E::UnknownTopicOrPartition, "This server does not host this topic-partition.".into());
     };

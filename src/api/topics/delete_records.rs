@@ -67,6 +67,7 @@ fn trims(request: &DeleteRecordsRequest, machine: &Machine, settings: &ApiSettin
         trims.extend(topic.partitions.iter().map(|part| {
             let of = known.map(|known| TopicPartition { topic: known.id, partition: part.partition_index });
             match of.filter(|of| machine.topics().partition(*of).is_some()) {
+                None if machine.topics().is_view(&topic.name) => refuse(E::InvalidTopicException),
                 None => refuse(E::UnknownTopicOrPartition),
                 Some(_) if is_registry_protected && topic.name.as_str() == REGISTRY_TOPIC => refuse(E::PolicyViolation),
                 Some(of) => Ok(Trim { of, to: Offset(part.offset) }),

@@ -25,8 +25,8 @@ use crate::api::view::View;
 use crate::api::{Call, Malformed, Reply};
 use crate::config::limits::DESCRIBED_PARTITIONS_MAX;
 use crate::log::LogStatus;
-use crate::state::Machine;
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::types::TopicId;
 use crate::types::trees::CollectTree;
 
@@ -54,7 +54,7 @@ fn page(
         .map_or((String::new(), 0), |cursor| (cursor.topic_name.to_string(), cursor.partition_index));
     let all = request.topics.is_empty();
     let named: BTreeSet<&str> = if all {
-        machine.topics().iter().map(|topic| topic.name.as_str()).collect_tree()
+        machine.topics().all_readable().map(|topic| topic.name.as_str()).collect_tree()
     } else {
         request.topics.iter().map(|topic| topic.name.as_str()).collect_tree()
     };
@@ -65,7 +65,7 @@ fn page(
     let mut page = Page { view, listing: Listing::new(view, status), remaining, topics: Vec::new(), next: None };
     for name in named.range(from.0.as_str()..) {
         let first = if **name == *from.0 { usize::try_from(from.1).unwrap_or(0) } else { 0 };
-        match machine.topics().named(name) {
+        match machine.topics().readable_named(name) {
             _ if page.remaining == 0 => page.next = Some((name, 0)),
             Some(topic) => page.add(topic, machine.topics().public_id(topic.id), first),
             None => page.topics.push(unknown(name)),
@@ -132,6 +132,7 @@ impl<'a> Page<'a> {
             TopicOut::default()
                 .with_name(Some(topic_name(&topic.name)))
                 .with_topic_id(Uuid::from_bytes(id.0))
+                .with_is_internal(id == offsets_topic::ID)
                 .with_partitions(partitions)
                 .with_topic_authorized_operations(TOPIC_OPERATIONS),
         );

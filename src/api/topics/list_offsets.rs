@@ -27,14 +27,13 @@ use kafka_protocol::messages::{
 };
 use tokio::sync::Semaphore;
 
-use crate::api::context::TopicRef;
 use crate::api::view::PartitionRole;
 use crate::api::{Api, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
 use crate::config::log_throttle::LogThrottle;
 use crate::read::{Isolation, SegmentError, Stable};
-use crate::state::Machine;
 use crate::state::partitions::Partition;
+use crate::state::{Machine, offsets_topic};
 use crate::types::records::aborted::END_OF_RECORDS_TAG;
 use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
@@ -210,9 +209,12 @@ impl Lookup {
         // As in Kafka, only the leader answers: a follower's log may end before the client's position.
         let epoch = self.role.admit(epoch, false)?;
         let find = |machine: &Machine| {
-            let topic = TopicRef::Name(topic).resolve(machine)?;
-            let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
-            Some((TopicPartition { topic: topic.id, partition: index }, partition.clone()))
+            let topic = machine.topics().readable_named(topic)?;
+            let mut partition = topic.partitions.get(usize::try_from(index).ok()?)?.clone();
+            if topic.id == offsets_topic::ID {
+                partition.next_offset = Offset(machine.offsets_topic_next());
+            }
+            Some((TopicPartition { topic: topic.id, partition: index }, partition))
         };
         let (at, partition) = self.api.log.read(find).ok_or(E::UnknownTopicOrPartition)?;
         Ok((at, partition, epoch))
@@ -241,6 +243,19 @@ impl Lookup {
         self.still_true(partition.end_offset_for(part.leader_epoch, current))
     }
 
+    /// Looks up an offset of `__consumer_offsets`, whose records have no leader epoch.
+    fn list_view(&self, timestamp: i64, epoch: i32) -> Result<Found, E> {
+        let view = self.api.log.read(Machine::offsets_view).ok_or(E::UnknownTopicOrPartition)?;
+        let record = match timestamp {
+            LATEST => return Ok((-1, view.end(), epoch)),
+            EARLIEST | EARLIEST_LOCAL => return Ok((-1, 0, epoch)),
+            LATEST_TIERED => None,
+            MAX_TIMESTAMP => view.newest(),
+            _ => view.first_since(timestamp),
+        };
+        Ok(record.map_or((-1, -1, -1), |(timestamp, offset)| (timestamp, offset, -1)))
+    }
+
     fn list(
         &self,
         topic: &str,
@@ -248,6 +263,10 @@ impl Lookup {
         (version, isolation): (i16, Isolation),
     ) -> Result<Found, E> {
         let (at, partition, current) = self.partition(topic, part.partition_index, part.current_leader_epoch)?;
+        if at == offsets_topic::PARTITION {
+            check_timestamp(part.timestamp, version)?;
+            return self.still_true(self.list_view(part.timestamp, current)?);
+        }
         let segments = self.api.reader.segments();
         let visible = self.visible.ok_or(E::NotLeaderOrFollower)?;
         let Stable { bounds, last_stable_offset, .. } =

@@ -38,9 +38,9 @@ use super::resources::{registry, replicas, tiering};
 use super::{ApiSettings, Call, Malformed, Reply, encode, errors};
 use crate::config::limits::{PARTITIONS_PER_REQUEST_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::{Request, Response};
-use crate::state::Machine;
 use crate::state::command::{FeatureLevel, NewTopic};
 use crate::state::topics::PARTITIONS_MAX;
+use crate::state::{Machine, offsets_topic};
 use crate::types::acl::ERASE_REGISTRY_TAG;
 use crate::types::settings::{check_together, declared, read_topic_config, topic_config_name};
 use crate::types::trees::CollectTree;
@@ -138,7 +138,7 @@ fn plan_one(
     if let Err(message) = check_name(&topic.name) {
         return refuse(E::InvalidTopicException, message);
     }
-    if machine.topics().named(&topic.name).is_some() {
+    if machine.topics().readable_named(&topic.name).is_some() {
         return refuse(E::TopicAlreadyExists, format!("Topic '{}' already exists.", topic.name.as_str()));
     }
     if machine.is_linked_topic(&topic.name) {
@@ -353,7 +353,8 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
         let name = one.name.as_ref().map_or("", |name| name.as_str());
         let is_kept = !request.unknown_tagged_fields.contains_key(&ERASE_REGISTRY_TAG)
             && call.api.log.read(|machine| registry::is_protected(name, machine, &call.api.settings.running.read()));
-        let reason = call.api.settings.forbids_deleting(&configs, name);
+        let of_view = topics.is_view(name).then_some(offsets_topic::READ_ONLY);
+        let reason = of_view.or(call.api.settings.forbids_deleting(&configs, name));
         if let Some(reason) = reason.or(is_kept.then_some(registry::NOT_DELETED)) {
             // Versions before 3 do not know TOPIC_DELETION_DISABLED.
             let error = if version < 3 { E::InvalidRequest } else { E::TopicDeletionDisabled };
@@ -418,8 +419,8 @@ fn deletions(request: &DeleteTopicsRequest, machine: &Machine, version: i16) -> 
         }
     }
     let find = |target: &Target| match target {
-        Target::Name(name) => machine.topics().named(name),
-        Target::Id(id) => machine.topics().by_public_id(*id),
+        Target::Name(name) => machine.topics().readable_named(name),
+        Target::Id(id) => machine.topics().readable_by_public_id(*id),
     };
     let mut times: BTreeMap<TopicId, usize> = BTreeMap::new();
     targets.iter().filter_map(&find).for_each(|topic| *times.entry(topic.id).or_default() += 1);

@@ -29,9 +29,9 @@ use crate::api::resources::replicas;
 use crate::api::view::id;
 use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::{Request, Response};
-use crate::state::Machine;
 use crate::state::command::{ConfigChange, FeatureLevel};
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::types::checksum::crc32c_append;
 use crate::types::settings::declared::REASSIGNMENT;
 
@@ -82,7 +82,7 @@ fn plan(
 ) -> (AlterPartitionReassignmentsResponse, Vec<ConfigChange>) {
     let (may_change, mut changes) = (request.allow_replication_factor_change, Vec::new());
     let topics = request.topics.into_iter().map(|ReassignableTopic { name, partitions, .. }| {
-        let topic = machine.topics().named(&name);
+        let topic = machine.topics().readable_named(&name);
         let count = topic.map(|topic| topic.partitions.len());
         let checked: Vec<_> = partitions.iter().map(|partition| check(partition, count, voters)).collect();
         let lists: Vec<&[BrokerId]> = checked.iter().flatten().copied().collect();
@@ -140,6 +140,9 @@ fn reassign(
     machine: &Machine,
 ) -> Result<Vec<ConfigChange>, Fault> {
     let refuse = |message: String| Err(fault(API, E::InvalidReplicaAssignment, message));
+    if topic.id == offsets_topic::ID {
+        return Err(fault(API, E::InvalidTopicException, offsets_topic::READ_ONLY));
+    }
     let Some(factor) = lists.first().map(|list| list.len()) else { return Ok(Vec::new()) };
     if lists.iter().any(|list| list.len() != factor) {
         return refuse("All partitions of a topic must have the same number of replicas.".into());

@@ -33,15 +33,15 @@ use kafka_protocol::messages::{
 };
 use tokio::sync::oneshot;
 
-use super::context::{TopicRef, answered, refused};
+use super::context::{answered, refused};
 use super::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::{
     AddOffsetsToTxn, AddPartitionsToTxn, Caller, Client, EndTxn, InitProducerId, MemberRef, Request, Response,
     TxnOffsetCommit,
 };
 use crate::log::FailedCommit;
-use crate::state::Machine;
 use crate::state::command::OffsetWrite;
+use crate::state::{Machine, offsets_topic};
 use crate::types::records::aborted::ABORT_NEXT_COMMIT_TAG;
 use crate::types::{Offset, PartitionId, ProducerIdAndEpoch, Refusal, TopicPartition};
 
@@ -155,6 +155,8 @@ fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
         AddOutcome::Submitted(refused(refusal))
     } else if transaction.verify_only {
         AddOutcome::Refused(E::InvalidRequest)
+    } else if found.contains(&Some(offsets_topic::PARTITION)) {
+        AddOutcome::Refused(E::InvalidTopicException)
     } else if found.iter().any(Option::is_none) {
         AddOutcome::Unknown(found.iter().map(Option::is_some).collect())
     } else {
@@ -205,7 +207,7 @@ fn code_of(part: Result<(), Refusal>, api: ApiKey, version: i16, caller: &Caller
 /// Resolves partitions by topic name, in one read of the state.
 fn locate<'n>(call: &Call<'_>, named: impl Iterator<Item = (&'n str, PartitionId)>) -> Vec<Option<TopicPartition>> {
     let find = |machine: &Machine, name: &str, index: PartitionId| {
-        let topic = TopicRef::Name(name).resolve(machine)?;
+        let topic = machine.topics().readable_named(name)?;
         topic.partitions.get(usize::try_from(index).ok()?)?;
         Some(TopicPartition { topic: topic.id, partition: index })
     };

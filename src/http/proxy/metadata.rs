@@ -32,7 +32,8 @@ pub(super) async fn topics(call: &mut Call<'_>) -> Result<Reply, Failure> {
     drop(known);
     body::reserve(call.share, bytes).await?;
     let response = settled(call.session, (MetadataRequest::default().with_topics(None), VERSION), |_| 0).await?;
-    let mut names: Vec<&str> = response.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str())).collect();
+    let listed = response.topics.iter().filter(|topic| !topic.is_internal);
+    let mut names: Vec<&str> = listed.filter_map(|topic| Some(topic.name.as_ref()?.as_str())).collect();
     names.sort_unstable();
     Ok(media::ok(&names))
 }
@@ -47,7 +48,7 @@ pub(super) struct Layout {
 impl Layout {
     fn applied(api: &Api, name: &str) -> Option<Self> {
         api.log.read(|machine| {
-            let topic = machine.topics().named(name)?;
+            let topic = machine.topics().readable_named(name)?;
             let bytes = topic.message_bytes_max(machine.configs(), api.settings.message_max_bytes) as usize;
             Some(Self { partitions: topic.partitions.len(), batch_bytes_max: bytes.min(machine.batch_bytes_max()) })
         })

@@ -146,7 +146,7 @@ impl GroupHandler<'_> {
             return Err(Refusal::InvalidRequest);
         }
         let validate = |reads: &dyn Fn(&str) -> bool, of: &TopicPartition| {
-            let topic = machine.topics().get(of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
+            let topic = machine.topics().readable(of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
             if reads(&topic.name) { Err(Refusal::GroupSubscribedToTopic) } else { Ok(()) }
         };
         let classic = self.groups.get(&request.group);

@@ -119,7 +119,7 @@ impl Groups {
 }
 
 fn named(machine: &Machine, member: &consumer::member::Member) -> Assigned {
-    let name = |of: &TopicPartition| Some((machine.topics().get(of.topic)?.name.clone(), of.partition));
+    let name = |of: &TopicPartition| Some((machine.topics().readable(of.topic)?.name.clone(), of.partition));
     member.assigned.keys().filter_map(name).collect_tree()
 }
 

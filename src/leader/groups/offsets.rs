@@ -153,7 +153,7 @@ pub(in crate::leader) fn check_offset(
 ) -> Result<(), Refusal> {
     let committed = machine.group_offsets();
     let is_restore = || machine.topics().get(write.of.topic).is_some_and(|topic| topic.is_being_restored());
-    if machine.topics().partition(write.of).is_none() {
+    if !machine.topics().is_readable(write.of) {
         Err(Refusal::UnknownTopicOrPartition)
     } else if machine.is_linked_group(group) && !is_restore() {
         Err(Refusal::Loading)

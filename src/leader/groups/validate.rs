@@ -143,7 +143,7 @@ impl Groups {
         }
         let mut missing = BTreeSet::new();
         for of in partitions {
-            let Some(topic) = machine.topics().get(of.topic) else { return false };
+            let Some(topic) = machine.topics().readable(of.topic) else { return false };
             missing.insert((topic.name.as_str(), of.partition));
         }
         consumer_protocol::assigned(&found.assignment, &mut missing).is_some() && missing.is_empty()

@@ -26,7 +26,7 @@ use crate::types::{ConnectionId, LogIndex, TopicPartition};
 
 /// Returns a partition as (topic name, number), the form used in assignments.
 fn named(machine: &Machine, of: &TopicPartition) -> Option<(String, i32)> {
-    Some((machine.topics().get(of.topic)?.name.clone(), of.partition))
+    Some((machine.topics().readable(of.topic)?.name.clone(), of.partition))
 }
 
 /// Arms and taints workers, and stages their records. It changes no group.

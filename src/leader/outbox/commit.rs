@@ -359,7 +359,7 @@ impl Outbox {
     fn commits_what_it_lost(&self, cx: &EventContext<'_>, key: &ClientKey, request: &OffsetCommit) -> bool {
         let Some(arming) = self.workers.get(key).and_then(|worker| worker.arming.as_ref()) else { return false };
         let is_lost = |of: TopicPartition| {
-            let topic = cx.machine.topics().get(of.topic);
+            let topic = cx.machine.topics().readable(of.topic);
             topic.is_some_and(|topic| arming.lost.contains(&(topic.name.clone(), of.partition)))
         };
         request.offsets.iter().any(|write| is_lost(write.of))

@@ -19,8 +19,8 @@ use super::types::{LogId, RaftEntry, StoredMembership, TypeConfig, index_and_ter
 use crate::config::limits::{APPLY_ENTRIES_MAX, APPLY_MICROS_MAX};
 use crate::os::Instant;
 use crate::segments::{Installed, Segments};
-use crate::state::Machine;
 use crate::state::command::{Effects, FeatureLevel, Outcome};
+use crate::state::{Machine, offsets_topic};
 use crate::traces::Moment;
 use crate::types::{TopicId, TopicPartition};
 
@@ -127,7 +127,7 @@ impl Replica {
     fn apply_held(&self, items: &mut impl Iterator<Item = Item>, touched: &mut Vec<TopicPartition>) {
         let mut machine = self.machine.write();
         let started = Instant::now();
-        let mut last = None;
+        let (mut last, offsets_before) = (None, machine.offsets_topic_next());
         for (entry, responder) in items.take(APPLY_ENTRIES_MAX) {
             let (index, term) = index_and_term(&entry.log_id);
             let level = machine.feature_level();
@@ -175,6 +175,7 @@ impl Replica {
                 break;
             }
         }
+        touched.extend((machine.offsets_topic_next() != offsets_before).then_some(offsets_topic::PARTITION));
         touched.sort_unstable();
         touched.dedup();
         self.segments.changes().set_unannounced(touched);
@@ -200,7 +201,7 @@ fn partitions_of(machine: &Machine) -> Vec<TopicPartition> {
         let (topic, count) = (topic.id, topic.partitions.len());
         (0..count as i32).map(move |partition| TopicPartition { topic, partition })
     };
-    machine.topics().iter().flat_map(of).collect()
+    machine.topics().all_readable().flat_map(of).collect()
 }
 
 /// Passes these topics' settings to the segments, so that every replica rolls by them from the same log index on.

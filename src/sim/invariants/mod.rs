@@ -12,6 +12,7 @@ pub mod markers;
 pub mod mirrors;
 pub mod needless_fatal;
 pub mod offsets_together;
+pub mod offsets_topic;
 pub mod one_holder;
 pub mod one_leader;
 pub mod produce_then_commit;

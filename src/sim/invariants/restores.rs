@@ -82,7 +82,8 @@ fn restore(world: &mut World, source: &Store, until: Until) -> Result<u64, Resto
     if let Some(last) = applied.iter().find(|applied| applied.index.0 == index) {
         assert!(last.machine.to_bytes() == then.to_bytes(), "wrong restore: the state after {index} differs");
     }
-    assert_eq!(machine.group_offsets(), then.group_offsets(), "wrong restore: the offsets at {index}");
+    assert!(machine.group_offsets().iter().eq(then.group_offsets().iter()), "wrong restore: the offsets at {index}");
+    super::offsets_topic::restored(then, &machine);
     assert!(partitions(then).eq(logs.keys().copied()), "wrong restore: the partitions at {index}");
     for (at, found) in &logs {
         let end = then.topics().partition(*at).expect("just compared").next_offset.0;

@@ -39,6 +39,8 @@ impl FeatureLevel {
     /// Sequences that expire before their transactional id, the times at which groups became empty, deletions of topics
     /// that leave work to expiry, and merges of compacted segments.
     pub(crate) const AGEING: Self = Self(4);
+    /// The view `__consumer_offsets`, and offsets that groups commit for it.
+    pub(crate) const OFFSETS_TOPIC: Self = Self(4);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::EARLY_QUEUES;
 }

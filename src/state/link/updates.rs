@@ -7,6 +7,7 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
 use super::{COPIED_SETTINGS, Link, LinkAction, LinkChange, LinkOptions, LinkUpdate, Patterns, Review, Scope};
+use crate::state::arrivals::RECOVERY_TERM_STEP;
 use crate::state::command::queue::{QueueChange, ShareChange};
 use crate::state::command::{DeletedOffsets, Effects, FeatureLevel, Outcome};
 use crate::state::ordered::ordered;
@@ -168,12 +169,16 @@ impl Machine {
             self.share_groups.queue_all_added(&self.topics);
             self.restart_group_retention(at.now_ms);
         }
+        if self.feature_level < FeatureLevel::OFFSETS_TOPIC && level >= FeatureLevel::OFFSETS_TOPIC {
+            // After a restore to an entry before this one, readers may come with record offsets of the old cluster.
+            self.inherit_offsets(if at.term.0 >= RECOVERY_TERM_STEP { at.term.0 } else { 0 }, at.now_ms);
+        }
         if self.feature_level < FeatureLevel::MOVES && level >= FeatureLevel::MOVES {
             self.moves.link.doubts = self.doubted().into_iter().map(|of| (of, at.index)).collect();
             self.feature_level = level;
             self.begin_protecting_moves(at);
         }
-        self.feature_level = self.feature_level.max(level);
+        self.set_feature_level(self.feature_level.max(level));
     }
 
     /// Returns the partitions whose keys must be compared with the source's before a promotion.

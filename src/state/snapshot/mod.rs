@@ -12,7 +12,8 @@
 //! | from format 12 on: the link in postcard
 //! | from format 13 on: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
 //!   groups in postcard
-//! | format 14 only: the topics that share groups await, and since when groups are empty, in postcard
+//! | format 14 only: the topics that share groups await, since when groups are empty, and the record offsets and
+//!   tombstones of `__consumer_offsets`, in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
@@ -87,7 +88,7 @@ const FORMAT_WITH_SEND_ORDER: u8 = 11;
 const FORMAT_WITH_LINK: u8 = 12;
 /// The format of a state with the additions of feature level 3.
 const FORMAT_WITH_MOVES: u8 = 13;
-/// The format of a state in which share groups await topics, or that knows since when groups are empty.
+/// The format of a state with the additions of feature level 4.
 const FORMAT_WITH_AWAITED: u8 = 14;
 
 /// What format 6 adds to format 5.
@@ -130,6 +131,7 @@ impl Machine {
         match self.feature_level {
             _ if !self.share_groups.awaited().is_empty() => FORMAT_WITH_AWAITED,
             _ if self.groups.vacancies != Default::default() => FORMAT_WITH_AWAITED,
+            _ if self.offsets_topic_next() > 0 => FORMAT_WITH_AWAITED,
             _ if self.archive.has_obsolete_rows() => FORMAT_WITH_AWAITED,
             _ if self.moves != Default::default() => FORMAT_WITH_MOVES,
             _ if self.arrivals != Default::default() => FORMAT_WITH_MOVES,
@@ -193,7 +195,8 @@ impl Machine {
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         if format >= FORMAT_WITH_AWAITED {
-            let parts = (self.share_groups.awaited(), &self.groups.vacancies, &self.archive.obsolete);
+            let numbering = &self.group_offsets.numbering;
+            let parts = (self.share_groups.awaited(), &self.groups.vacancies, &self.archive.obsolete, numbering);
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
@@ -247,6 +250,7 @@ impl Machine {
                 storage.count_inline(stage.stage_id, &stage.batches);
             }
         }
+        machine.set_feature_level(machine.feature_level);
         machine.topics.index();
         machine.topics.read_settings_again(&machine.configs.topic_defaults());
         machine.group_offsets.index();
@@ -328,6 +332,7 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     if format >= FORMAT_WITH_AWAITED {
         let archive = Arc::make_mut(&mut machine.archive);
         ((awaited, machine.groups.vacancies, archive.obsolete), rest) = postcard::take_from_bytes(rest)?;
+        (machine.group_offsets.numbering, rest) = postcard::take_from_bytes(rest)?;
     }
     machine.share_groups.index(awaited);
     let (keys, records) = postcard::take_from_bytes(rest)?;

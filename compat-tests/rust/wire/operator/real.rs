@@ -176,6 +176,7 @@ impl Cluster for Site {
         self.give_residents_a_turn();
         self.give_workers_a_turn(false);
         self.check_page();
+        self.check_monitor();
     }
 
     fn rehearse_abort(&mut self) {

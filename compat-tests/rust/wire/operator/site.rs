@@ -12,6 +12,7 @@ use super::schemas::Schemas;
 use super::walk::MACHINES;
 use super::workers::Workers;
 use crate::client::Client;
+use crate::group_offsets::view::Monitor;
 use crate::harness::http::page_of;
 use crate::harness::{Katomic, Machine, Node, chosen_binary, found, http, katomic, port};
 use crate::link::mock::Mock;
@@ -35,6 +36,7 @@ pub struct Site {
     pub source: Option<Mock>,
     pub residents: Option<Residents>,
     pub workers: Option<Workers>,
+    pub monitor: Monitor,
     pub notes: Vec<String>,
 }
 
@@ -68,6 +70,7 @@ impl Site {
             http: Vec::new(),
             schemas: None,
             source: None,
+            monitor: Monitor::default(),
             residents: None,
             workers: None,
             notes: Vec::new(),

@@ -113,7 +113,7 @@ fn writes_are_unavailable_and_create_no_topic_until_the_feature_level_rises() {
         if node == 3 {
             let refused = send(&cluster.node(1).http, "POST /subjects/s/versions", &[], &body(0)).unwrap();
             assert!(refused.code() == UNAVAILABLE && refused.text.contains("upgrade every node"), "{refused:?}");
-            assert!(cluster.metadata(cluster.await_leader(), None).unwrap().topics.is_empty());
+            assert!(cluster.metadata(cluster.await_leader(), None).unwrap().topics.iter().all(|it| it.is_internal));
         }
         cluster.restart(node, &["katomic.feature.level.max=2"]);
         decided(&http, "GET /status/ready", &[], "");

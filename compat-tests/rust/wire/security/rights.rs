@@ -193,3 +193,19 @@ fn a_denial_says_why_wherever_the_response_has_a_message() {
     let without_message = ann.ask(&m::DescribeGroupsRequest::default().with_groups(groups), 5).unwrap();
     assert_eq!(without_message.groups[0].error_code, 30, "GROUP_AUTHORIZATION_FAILED");
 }
+
+#[test]
+fn the_offsets_topic_needs_the_rights_of_any_topic() {
+    let (node, view) = (with_ann(&[]), name(crate::group_offsets::view::OFFSETS));
+    let mut ann = node.log_in("ann");
+    let mut look = || {
+        let listed = ann.ask(&m::MetadataRequest::default().with_topics(None), 12).unwrap().topics;
+        let mut request = fetching::request(&view, &[(0, 0)]);
+        request.topics[0].topic_id = uuid::Uuid::from_bytes(*b"consumer_offsets");
+        let codes = [11, 13].map(|version| ann.fetch(&request, version).error_code);
+        (listed.iter().any(|topic| topic.is_internal), codes, crate::offsets::list(&mut ann, &view, 0, -1, 10).0)
+    };
+    assert_eq!(look(), (false, [TOPIC_DENIED; 2], TOPIC_DENIED));
+    node.run("acl create --allow-principal ann --operation read --topic __consumer_offsets");
+    assert_eq!(look(), (true, [0; 2], 0));
+}

@@ -34,9 +34,9 @@ use crate::api::{ApiSettings, Call, Encoded, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::{LogStatus, Member};
-use crate::state::Machine;
 use crate::state::command::NewTopic;
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::types::acl::REGISTRY_TOPIC;
 use crate::types::trees::CollectTree;
 use crate::types::{Refusal, TopicId};
@@ -44,7 +44,7 @@ use crate::types::{Refusal, TopicId};
 /// CREATE, ALTER, DESCRIBE, CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
 pub(super) const CLUSTER_OPERATIONS: i32 = 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 11 | 1 << 12;
 
-/// Kafka's internal topics, which Katomic does not use.
+/// Kafka's internal topics, which Katomic does not store.
 const INTERNAL_TOPICS: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
 
@@ -198,7 +198,7 @@ impl Answer {
     /// Returns the topics that are requested by name, do not exist and may be created.
     fn to_create(&self, machine: &Machine, settings: &ApiSettings) -> Vec<NewTopic> {
         let missing = self.wanted.iter().flatten().filter_map(|wanted| match wanted {
-            Wanted::Name(name) if machine.topics().named(name).is_none() => Some(name),
+            Wanted::Name(name) if machine.topics().readable_named(name).is_none() => Some(name),
             Wanted::Name(_) | Wanted::Id(_) => None,
         });
         let allowed = missing.filter(|name| check_name(name).is_ok() && !INTERNAL_TOPICS.contains(&name.as_str()));
@@ -223,7 +223,7 @@ impl Answer {
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponse {
         let topics = match &self.wanted {
-            None => machine.topics().iter().map(|topic| self.topic(topic, machine, seen)).collect(),
+            None => machine.topics().all_readable().map(|topic| self.topic(topic, machine, seen)).collect(),
             Some(wanted) => wanted.iter().map(|wanted| self.one(wanted, machine, seen, failed)).collect(),
         };
         let mut response = MetadataResponse::default()
@@ -245,8 +245,8 @@ impl Answer {
         failed: &BTreeMap<String, i16>,
     ) -> MetadataResponseTopic {
         let found = match wanted {
-            Wanted::Name(name) => machine.topics().named(name),
-            Wanted::Id(id) => machine.topics().by_public_id(*id),
+            Wanted::Name(name) => machine.topics().readable_named(name),
+            Wanted::Id(id) => machine.topics().readable_by_public_id(*id),
         };
         if let Some(topic) = found {
             return self.topic(topic, machine, seen);
@@ -288,6 +288,7 @@ impl Answer {
         };
         let mut out = MetadataResponseTopic::default()
             .with_name(Some(TopicName(StrBytes::from_string(topic.name.clone()))))
+            .with_is_internal(self.version >= 1 && topic.id == offsets_topic::ID)
             .with_partitions((0..topic.partitions.len()).map(partition).collect());
         if self.version >= 10 {
             out.topic_id = Uuid::from_bytes(machine.topics().public_id(topic.id).0);

@@ -270,7 +270,7 @@ fn described(out: DescribedGroup, group: DescribedConsumerGroup, machine: &Machi
         let topic = |(id, partitions): (TopicId, Vec<i32>)| {
             let public_id = Uuid::from_bytes(machine.topics().public_id(id).0);
             let out = DescribedPartitions::default().with_topic_id(public_id).with_partitions(partitions);
-            Some(out.with_topic_name(TopicName(wire(&machine.topics().get(id)?.name))))
+            Some(out.with_topic_name(TopicName(wire(&machine.topics().readable(id)?.name))))
         };
         let topics = by_topic(partitions).into_iter().filter_map(topic).collect();
         DescribedAssignment::default().with_topic_partitions(topics)

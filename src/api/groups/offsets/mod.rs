@@ -50,7 +50,7 @@ fn arc(string: &StrBytes) -> Arc<str> {
 
 /// Resolves a topic name and partition index, if both exist.
 pub(in crate::api) fn locate(machine: &Machine, name: &TopicName, index: PartitionId) -> Option<TopicPartition> {
-    let topic = machine.topics().named(name)?;
+    let topic = machine.topics().readable_named(name)?;
     topic.partitions.get(usize::try_from(index).ok()?)?;
     Some(TopicPartition { topic: topic.id, partition: index })
 }
@@ -309,7 +309,7 @@ fn all_offsets(
     let mut topics: Vec<(TopicName, Vec<Part>)> = Vec::new();
     let mut last = None;
     for (of, result) in offsets {
-        let Some(topic) = machine.topics().get(of.topic) else { continue };
+        let Some(topic) = machine.topics().readable(of.topic) else { continue };
         // The offsets are sorted by topic, so a topic's partitions are adjacent.
         if last != Some(of.topic) {
             topics.push((TopicName(StrBytes::from_string(topic.name.clone())), Vec::new()));

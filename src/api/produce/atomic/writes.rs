@@ -14,11 +14,11 @@ use crate::api::produce::validate::Rejected;
 use crate::api::produce::{dedupe, offload};
 use crate::api::rules::access::Access;
 use crate::api::{Call, TopicRef};
-use crate::state::Machine;
 use crate::state::command::atomic::{OffsetChange, Writes};
 use crate::state::command::queue::JobAck;
 use crate::state::command::{Batch, FeatureLevel, OffsetWrite};
 use crate::state::topics::Topic;
+use crate::state::{Machine, offsets_topic};
 use crate::types::acl::{Operation, ResourceType};
 use crate::types::atomic::{NOT_UPGRADED, PARTS_MAX, REGISTRY_BODY_HASH, WireAck, WireRecord, WireRequest};
 use crate::types::records::writer::{Builder, Content, Origin};
@@ -54,7 +54,10 @@ struct Resolver<'a> {
 impl<'a> Resolver<'a> {
     fn topic(&self, place: Place, name: &str, operation: Operation) -> Result<&'a Arc<Topic>, Rejected> {
         let shown = &name[..name.floor_char_boundary(NAME_BYTES_MAX)];
-        let denied = |error| place.refuse(error, format_args!("no right to {} the topic {shown:?}", operation.name()));
+        let denied = |error| match error {
+            E::InvalidTopicException => place.refuse(error, offsets_topic::READ_ONLY),
+            _ => place.refuse(error, format_args!("no right to {} the topic {shown:?}", operation.name())),
+        };
         let topic = TopicRef::Name(name).resolve_for(self.machine, self.access, operation).map_err(denied)?;
         topic.ok_or_else(|| place.refuse(E::UnknownTopicOrPartition, format_args!("there is no topic {shown:?}")))
     }

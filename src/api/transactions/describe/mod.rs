@@ -279,7 +279,7 @@ fn located(
     machine: &Machine,
 ) -> BTreeMap<(TopicName, i32), TopicPartition> {
     let of_topic = |(name, numbers): (&TopicName, &BTreeSet<i32>)| {
-        let topic = machine.topics().named(name)?;
+        let topic = machine.topics().readable_named(name)?;
         let exists = |number: &i32| usize::try_from(*number).is_ok_and(|number| number < topic.partitions.len());
         let located = numbers.iter().copied().filter(exists);
         let of = |partition| ((name.clone(), partition), TopicPartition { topic: topic.id, partition });

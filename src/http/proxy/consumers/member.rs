@@ -191,7 +191,7 @@ impl Member {
     fn named(&self) -> Vec<(Owned, Place, Position)> {
         let topics = self.api.log.read(|machine| machine.topics().clone());
         let named = self.positions.iter().filter_map(|(owned, position)| {
-            let name = topics.by_public_id(TopicId(owned.0.into_bytes()))?.name.clone();
+            let name = topics.readable_by_public_id(TopicId(owned.0.into_bytes()))?.name.clone();
             Some((*owned, (TopicName(name.into()), owned.1), *position))
         });
         named.collect()

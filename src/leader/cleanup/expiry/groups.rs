@@ -30,7 +30,7 @@ impl ExpiryHandler<'_> {
             let (kept, mut topic) = (self.kept_topics(cx, group, state, cutoff_ms), (None, None));
             for (of, offset) in &state.offsets {
                 if topic.0 != Some(of.topic) {
-                    topic = (Some(of.topic), cx.machine.topics().get(of.topic));
+                    topic = (Some(of.topic), cx.machine.topics().readable(of.topic));
                 }
                 let goes = |name| offset.committed_ms < cutoff_ms && kept.as_ref().is_some_and(|kept| !kept(name));
                 if topic.1.is_none_or(|topic| goes(&topic.name)) {

@@ -180,7 +180,7 @@ fn upgraded(machine: &Machine, group: &Group, size_max: usize) -> Option<Consume
 }
 
 fn partitions(machine: &Machine, named: &BTreeSet<(String, i32)>) -> BTreeSet<TopicPartition> {
-    let id = |name: &String| Some(machine.topics().named(name)?.id);
+    let id = |name: &String| Some(machine.topics().readable_named(name)?.id);
     named
         .iter()
         .filter_map(|(name, partition)| Some(TopicPartition { topic: id(name)?, partition: *partition }))
@@ -326,7 +326,7 @@ pub(in crate::leader::groups) fn sync(
 fn encoded<'a>(machine: &Machine, version: i16, partitions: impl Iterator<Item = &'a TopicPartition>) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for of in partitions {
-        if let Some(topic) = machine.topics().get(of.topic) {
+        if let Some(topic) = machine.topics().readable(of.topic) {
             topics.entry(&topic.name).or_default().push(of.partition);
         }
     }

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::member::Member;
 use crate::leader::groups::Groups;
 pub use crate::leader::request::consumer_group::TopicPattern;
-use crate::state::Machine;
 use crate::state::security::Who;
+use crate::state::{Machine, offsets_topic};
 use crate::types::TopicId;
 use crate::types::acl::Operation::Describe;
 use crate::types::acl::{Policy, ResourceType};
@@ -59,7 +59,9 @@ impl Subscriptions {
         }
         let Some(pattern) = pattern else { return };
         let followed = self.patterns.entry(Arc::clone(&pattern.text)).or_insert_with(|| {
-            let names = machine.topics().iter().map(|topic| topic.name.as_str());
+            // A pattern such as `.*` is not meant for the internal topic. One that spells out its name is.
+            let internal = Some(offsets_topic::NAME).filter(|name| pattern.text.contains(*name));
+            let names = machine.topics().iter().map(|topic| topic.name.as_str()).chain(internal);
             let topics = names.filter(|name| pattern.regex.is_match(name)).map(Arc::from).collect_tree();
             Followed { pattern: pattern.clone(), members: 0, topics }
         });
@@ -97,10 +99,11 @@ impl Subscriptions {
         self.refreshed_at = Some(changes);
         // Forget deleted topics. One that is created again is matched again.
         for followed in self.patterns.values_mut() {
-            followed.topics.retain(|name| machine.topics().named(name).is_some());
+            let is_spelled_out = |name: &str| name == offsets_topic::NAME && followed.pattern.text.contains(name);
+            followed.topics.retain(|name| machine.topics().named(name).is_some() || is_spelled_out(name));
         }
         let matching = self.patterns.values().flat_map(|followed| &followed.topics);
-        let topics = self.names.keys().chain(matching).filter_map(|name| machine.topics().named(name));
+        let topics = self.names.keys().chain(matching).filter_map(|name| machine.topics().readable_named(name));
         let topics =
             topics.map(|topic| (topic.id, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))).collect_tree();
         let before = std::mem::replace(&mut self.topics, topics);
@@ -138,7 +141,7 @@ impl Subscriptions {
         };
         let matching = followed.into_iter().flat_map(|followed| &followed.topics).filter(is_visible);
         let names = member.topics.iter().chain(matching);
-        let ids = names.filter_map(|name| Some(machine.topics().named(name)?.id));
+        let ids = names.filter_map(|name| Some(machine.topics().readable_named(name)?.id));
         ids.filter(|id| self.topics.contains_key(id)).collect_tree()
     }
 

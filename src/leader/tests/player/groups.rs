@@ -38,7 +38,8 @@ impl Committed {
         let hidden = machine.applied() == Some((self.index, self.term));
         match &self.entry {
             Some(Entry { command: Command::Group(change), now_ms }) if hidden => {
-                machine.apply_group_change(*now_ms, change)
+                machine.apply_group_change(*now_ms, change);
+                machine.add_tombstones(*now_ms);
             }
             Some(entry) => drop(machine.apply(self.index, self.term, entry)),
             None => machine.apply_blank(self.index, self.term),

@@ -240,7 +240,7 @@ impl Player {
                 let (_, commands) = command.split_once("quietly").expect("it is the first word");
                 commands.split(';').for_each(|command| drop(self.play(command)));
             }
-            "level" => self.machine.feature_level = FeatureLevel(line.number(0)),
+            "level" => self.machine.set_feature_level(FeatureLevel(line.number(0))),
             "raise" => {
                 let actions = self.leader.raise_feature_level(&self.machine, self.now, FeatureLevel::LATEST);
                 return self.carry_out(actions);

@@ -8,7 +8,9 @@ use crate::types::{ConnectionId, Offset, PartitionFacts, SegmentFacts, TopicId, 
 
 /// The state of a new cluster whose members all run this build.
 pub(super) fn new_machine() -> Machine {
-    Machine { feature_level: FeatureLevel::LATEST, ..Machine::default() }
+    let mut machine = Machine::default();
+    machine.set_feature_level(FeatureLevel::LATEST);
+    machine
 }
 
 impl Player {

@@ -59,7 +59,7 @@ fn a_group_forgets_the_topics_that_it_has_awaited_longest() {
 #[test]
 fn below_feature_level_4_nothing_is_queued_early_and_the_rise_makes_up_for_that() {
     let (mut rig, added) = (Rig::new(&[], 0), TopicPartition { partition: 2, ..JOBS });
-    rig.machine.feature_level = FeatureLevel::QUEUES;
+    rig.machine.set_feature_level(FeatureLevel::QUEUES);
     rig.call(subscription(["later".to_owned()]));
     rig.write(Command::CreatePartitions(vec![NewPartitions { topic: JOBS.topic, count: 3 }]));
     rig.produce(added, 3);
