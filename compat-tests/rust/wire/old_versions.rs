@@ -120,10 +120,10 @@ fn topics_are_created_described_and_deleted() {
 }
 
 #[test]
-fn offset_commit_v1_stores_offsets_and_checks_the_member() {
+fn offset_commit_v1_stores_offsets_and_checks_the_generation() {
     let Some((_broker, mut client)) = start() else { return };
     let offsets = body![1, "t", 2, 0, 7_i64, -1_i64, "a", 1, 9_i64, 1_000_i64, "b"];
-    for (generation, member, code) in [(-1_i32, "", 0_i16), (4, "stranger", 25)] {
+    for (generation, member, code) in [(-1_i32, "", 0_i16), (4, "stranger", 22)] {
         let committed = ask(&mut client, ApiKey::OffsetCommit, 1, body!["g", generation, member, offsets]);
         assert_eq!(committed, body![1, "t", 2, 0, code, 1, code]);
     }

@@ -56,6 +56,8 @@ func (r renderer) field(name string, value reflect.Value) string {
 		return r.revealed(value.String())
 	case name == "TopicID" && !value.IsZero():
 		return "#" + r.topicNames[value.Interface().([16]byte)]
+	case name == "OldStyleOffsets" && value.Len() > 0:
+		return fmt.Sprintf("offsets=%v", value.Interface())
 	case name == "Assignment":
 		return r.structure(value)
 	case name == "NextCursor":

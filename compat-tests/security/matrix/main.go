@@ -5,52 +5,49 @@ package main
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+const oldKafka = "kafka-3.9"
+
 func main() {
 	plain := flag.String("plain", "", "the plaintext listener, where User:ANONYMOUS is a superuser")
 	sasl := flag.String("sasl", "", "the SASL_PLAINTEXT listener")
-	target := flag.String("target", "katomic", "katomic or kafka")
-	write := flag.Bool("write", false, "record the answers in kafka.txt")
+	target := flag.String("target", "katomic", "katomic, kafka or kafka-3.9")
+	write := flag.Bool("write", false, "record the answers in TARGET.txt")
 	flag.Parse()
 
 	b, cases := connect(*plain, *sasl), readCases("cases/*.txt")
 	served := b.served()
+	if *target == oldKafka {
+		served = oldVersions
+		cases = slices.DeleteFunc(cases, func(c *testCase) bool {
+			return !isOld(c.key, max(c.versions.first, served[c.key].first))
+		})
+	}
 	if *write {
-		answers := runAll(b, cases, served)
-		check(os.WriteFile("kafka.txt", []byte(recording{answers: answers, served: served}.String()), 0o644))
+		answers := runAll(b, cases, served, *target)
+		check(os.WriteFile(*target+".txt", []byte(recording{answers: answers, served: served}.String()), 0o644))
 		fmt.Printf("matrix: recorded %d answers of %d cases\n", len(answers), len(cases))
 		return
 	}
 	kafka, listed := readRecording("kafka.txt"), recording{}
+	maps.Copy(kafka.answers, readRecording(oldKafka+".txt").answers)
 	if *target == "katomic" {
 		listed = readRecording("differences.txt")
-		served = shared(served, kafka.served)
 		requireCases(cases, served)
 	}
-	answers := runAll(b, cases, served)
+	answers := runAll(b, cases, served, *target)
 	if failed := compare(answers, kafka.answers, listed); failed > 0 {
 		die("FAIL %d of %d answers", failed, len(answers))
 	}
 	fmt.Printf("matrix: PASS %d APIs, %d cases, %d answers, of which %d are listed differences\n",
 		len(served), len(cases), len(answers), len(listed.answers))
-}
-
-// shared returns the versions of Katomic's APIs that Kafka serves too.
-func shared(katomic, kafka map[int16]span) map[int16]span {
-	both := map[int16]span{}
-	for key, ours := range katomic {
-		theirs, ok := kafka[key]
-		if !ok {
-			die("Kafka does not serve API %d", key)
-		}
-		both[key] = span{max(ours.first, theirs.first), min(ours.last, theirs.last)}
-	}
-	return both
 }
 
 func requireCases(cases []*testCase, served map[int16]span) {
@@ -64,10 +61,12 @@ func requireCases(cases []*testCase, served map[int16]span) {
 	}
 }
 
-func runAll(b *broker, cases []*testCase, served map[int16]span) table {
+func runAll(b *broker, cases []*testCase, served map[int16]span, target string) table {
 	fixtures := &testCase{}
 	for _, line := range lines("fixtures.txt") {
-		fixtures.add(line)
+		if target != oldKafka || !strings.Contains(line, "ConsumerGroupHeartbeat") {
+			fixtures.add(line)
+		}
 	}
 	b.run(fixtures, 0, principal{label: superuser})
 	b.createUsers(cases)
@@ -79,6 +78,10 @@ func runAll(b *broker, cases []*testCase, served map[int16]span) table {
 		}
 		last := min(versions.last, c.versions.last, kmsg.RequestForKey(c.key).MaxVersion())
 		for version := max(versions.first, c.versions.first); version <= last; version++ {
+			// Kafka 4 advertises Produce from version 0 on, but does not serve that.
+			if target == "kafka" && isOld(c.key, version) {
+				continue
+			}
 			for _, p := range c.principals {
 				answers[cell{c.name, p.label, version}] = b.run(c, version, p)
 			}

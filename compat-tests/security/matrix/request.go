@@ -15,14 +15,15 @@ var token = regexp.MustCompile(`[\[\]{}]|\w+=|[^\s\[\]{}]+`)
 
 // builder fills a kmsg request from a case's text, such as `Topics=[{Topic=t-a Partitions=[0]}]`.
 type builder struct {
-	tokens []string
-	broker *broker
+	tokens  []string
+	broker  *broker
+	version int16
 }
 
 func (b *broker) build(key, version int16, text string) kmsg.Request {
 	request := kmsg.RequestForKey(key)
 	text = strings.ReplaceAll(text, "$", b.suffix())
-	(&builder{token.FindAllString("{"+text+"}", -1), b}).fill(reflect.ValueOf(request).Elem())
+	(&builder{token.FindAllString("{"+text+"}", -1), b, version}).fill(reflect.ValueOf(request).Elem())
 	request.SetVersion(version)
 	return request
 }
@@ -103,6 +104,9 @@ func (b *builder) fillWord(value reflect.Value, word string) {
 func (b *builder) bytes(word string) []byte {
 	const transactional = 0x10
 	number := func(name string) int { return must(strconv.Atoi(b.broker.remembered[name])) }
+	if name, ok := strings.CutPrefix(word, "@messages:"); ok {
+		return messageSet(name, b.version)
+	}
 	switch word {
 	case "@batch":
 		return batch(kmsg.RecordBatch{ProducerID: -1, ProducerEpoch: -1, FirstSequence: -1})

@@ -34,10 +34,15 @@ def test_katomic_answers_as_kafka_or_with_a_listed_difference(count, case):
 @mark.stage("acls-on-kafka", write="false")
 @mark.full
 @mark.needs("java")
-def test_kafka_still_gives_the_recorded_answers(case, size):
+@mark.parametrize("target", ["kafka", "kafka-3.9"])
+def test_kafka_still_gives_the_recorded_answers(target, case, size, monkeypatch):
+    if target == "kafka-3.9":
+        monkeypatch.setenv("KAFKA_VERSION", "3.9.1")
+        # This release brings a second logging back end, and the launcher waits for a line of the log.
+        monkeypatch.setenv("JAVA_TOOL_OPTIONS", f"-Dlog4j.configuration={(HERE / 'log4j.properties').as_uri()}")
     module = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
     own = [f"listener.name.secured.scram-sha-{bits}.sasl.jaas.config={module}" for bits in (256, 512)]
     own += ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
     own += ["share.coordinator.state.topic.num.partitions=1"]
     plain, sasl, _ = secured_kafka(case, "SASL_PLAINTEXT", [*SETTINGS, *own, "controller.quorum.append.linger.ms=0"])
-    say(run(tools.go(HERE), "-target", "kafka", f"-write={size.write}", "-plain", plain, "-sasl", sasl, cwd=HERE))
+    say(run(tools.go(HERE), "-target", target, f"-write={size.write}", "-plain", plain, "-sasl", sasl, cwd=HERE))
