@@ -132,7 +132,10 @@ impl FaultyStore {
     }
 
     fn in_memory(memory: Memory) -> Self {
-        let inner = Store { backend: Arc::new(memory.clone()), root: "memory://store".into(), prefix: "".into() };
+        let backend: Arc<dyn Backend> = Arc::new(memory.clone());
+        #[cfg(all(test, not(feature = "simulation")))]
+        let backend = super::tests::relay::to_azurite_if_named(backend, memory.0.clone());
+        let inner = Store { backend, root: "memory://store".into(), prefix: "".into() };
         Self { inner, memory: Some(memory), state: Arc::default(), writes: Arc::default() }
     }
 

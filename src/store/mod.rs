@@ -1,4 +1,4 @@
-//! The object store of backups and tiered storage: a folder or an S3 bucket.
+//! The object store of backups and tiered storage: a folder, S3, Google Cloud Storage or Azure Blob Storage.
 //!
 //! [`Store`] puts, gets, lists and deletes whole objects. Each object ends in a CRC-32C of its content and its key, so
 //! a damaged or misplaced object is an error and never data. A *bundle* is a long byte string that is stored as
@@ -37,7 +37,7 @@ pub(crate) use bundle::Tally;
 pub use bundle::{BLOCK_BYTES, BundleReader, BundleWriter};
 pub use cache::Cache;
 pub(crate) use mount::{FolderId, Mount};
-pub use options::{Credentials, StoreOptions, UrlStyle};
+pub use options::{Cloud, Credentials, StoreOptions, UrlStyle};
 
 /// The largest content of one object. An object is read into memory whole; what can be larger must be a bundle.
 pub const OBJECT_BYTES_MAX: u64 = 256 << 20;
@@ -105,10 +105,10 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens `file:///dir`, a plain path or `s3://bucket/prefix`. Sends no request and creates nothing.
+    /// Opens `file:///dir`, a plain path or the URL of a bucket. Sends no request and creates nothing.
     ///
     /// # Errors
-    /// If an option is invalid, or S3 has no credentials.
+    /// If an option is invalid, or a bucket has no credentials.
     #[cfg(not(feature = "simulation"))]
     pub fn open(options: &StoreOptions) -> Result<Self, StoreError> {
         let (backend, root) = backends::open(options).map_err(StoreError::Failed)?;

@@ -167,24 +167,35 @@ fn without_a_store_nothing_is_tiered_and_no_archive_entry_is_written() {
 
 #[test]
 fn the_secret_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
+    let bucket = "cloud_storage_bucket = 'b'\ncloud_storage_access_key = 'id'";
+    check_that_the_key_stays_secret(bucket, "cloud_storage_secret_key", "katomic.store.secret.key");
+}
+
+#[test]
+fn the_azure_shared_key_is_shown_nowhere_and_cannot_be_set_for_the_cluster() {
+    let container = "cloud_storage_azure_container = 'box'\ncloud_storage_azure_storage_account = 'shop'";
+    check_that_the_key_stays_secret(container, "cloud_storage_azure_shared_key", "katomic.store.azure.shared.key");
+}
+
+/// `store` has the two other settings that the store needs.
+fn check_that_the_key_stays_secret(store: &str, alias: &str, own_name: &str) {
     let file = tempfile::NamedTempFile::new().unwrap();
     // Nothing listens at the endpoint.
     let settings = format!(
-        "log = 'debug'\n[set]\ncloud_storage_enabled = true\ncloud_storage_bucket = 'b'\n\
-         cloud_storage_access_key = 'id'\ncloud_storage_api_endpoint = '{}'\n\
-         cloud_storage_disable_tls = true\ncloud_storage_secret_key = ",
+        "log = 'debug'\n[set]\ncloud_storage_enabled = true\n{store}\ncloud_storage_api_endpoint = '{}'\n\
+         cloud_storage_disable_tls = true\n{alias} = ",
         port()
     );
-    std::fs::write(&file, format!("{settings}'hunter2'")).unwrap();
+    std::fs::write(&file, format!("{settings}'hunter2A'")).unwrap();
     let Some(broker) = Node::serve().config(file.path()).start_own() else { return };
     let (mut client, admin) = (broker.connect(), broker.admin().unwrap());
     let resource = config_resource(BROKER, "0");
     let request = m::DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
     let configs = client.ask(&request, 4).unwrap().results.remove(0).configs;
-    let secret = configs.iter().find(|config| config.name.as_str() == "katomic.store.secret.key").unwrap();
+    let secret = configs.iter().find(|config| config.name.as_str() == own_name).unwrap();
     assert!(secret.is_sensitive && secret.value.is_none());
     let mut shown = format!("{configs:?}");
-    for name in ["cloud_storage_secret_key", "katomic.store.secret.key"] {
+    for name in [alias, own_name] {
         assert_eq!(change(&mut client, BROKER, "", &[(name, SET, Some("hunter2"))], 1), E::InvalidRequest.code());
         let (code, body) = super::settings::put(admin, &serde_json::json!({ "upsert": { name: "hunter2" } }));
         assert_eq!(code, 400);

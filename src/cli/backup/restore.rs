@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::source::{Backup, Moment, Source, is_s3};
+use super::source::{Backup, Moment, Source, is_bucket};
 use super::{RANGE_COLUMNS, row, runtime};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, counted, size, warn, write_stderr};
@@ -36,8 +36,8 @@ pub(in crate::cli) struct RestoreArgs {
     #[arg(long, value_name = "ID", default_value_t = 0,
         value_parser = clap::value_parser!(u64).range(..=i32::MAX as u64))]
     node_id: u64,
-    /// The new cluster's object store, to which the archived segments of tiered topics are copied. The S3 flags apply
-    /// to it too [default: the backup's store]
+    /// The new cluster's object store, to which the archived segments of tiered topics are copied. The bucket's flags
+    /// apply to it too [default: the backup's store]
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Downloads the archived segments of tiered topics too, and writes to no store.
@@ -209,7 +209,7 @@ fn next_steps(args: &RestoreArgs, report: &RestoreReport, store: Option<&Store>)
         let tiered = size(report.copied_bytes);
         text += &format!("{tiered} of tiered segments are only in {}\n", store.below(cluster).url());
         serve += &format!(" --set {}", quoted(&format!("katomic.store.url={}", store.url())));
-        if is_s3(store) {
+        if is_bucket(store) {
             settings = "the store's endpoint and credentials, your usual settings";
         }
     }

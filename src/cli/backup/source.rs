@@ -11,7 +11,7 @@ use crate::config::log_throttle::LogThrottle;
 use crate::log::archive::backup::catalog::has_backup;
 use crate::log::offline::restore::Until;
 use crate::state::archive::Tenure;
-use crate::store::{Credentials, Store, StoreOptions, UrlStyle};
+use crate::store::{Cloud, Credentials, Store, StoreOptions, UrlStyle};
 
 /// The characters of a cluster id.
 const CLUSTER_ID_CHARS: usize = 22;
@@ -19,34 +19,41 @@ const CLUSTER_ID_CHARS: usize = 22;
 // Doc comments on these structs would replace the help text of each command.
 #[derive(Debug, Args)]
 pub(super) struct Source {
-    /// The store, as in katomic.store.url: s3://bucket/prefix, file:///folder or a path. It may end in the cluster id.
+    /// The store, as in katomic.store.url: s3://bucket/prefix, gs://bucket/prefix, az://container/prefix,
+    /// file:///folder or a path. It may end in the cluster id.
     #[arg(long, value_name = "URL")]
     from: String,
     /// The id of the cluster that wrote the backup, if the store has several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster: Option<String>,
-    /// The S3 server, if it is not AWS: http(s)://host:port
-    #[arg(long, value_name = "URL", help_heading = "S3")]
+    /// The server, if it is not the cloud's own: http(s)://host:port
+    #[arg(long, value_name = "URL", help_heading = "Bucket")]
     endpoint: Option<String>,
     /// The bucket's region [default: AWS_REGION, or us-east-1]
-    #[arg(long, help_heading = "S3")]
+    #[arg(long, help_heading = "Bucket")]
     region: Option<String>,
     /// Whether the bucket's name goes in the URL's path or host [default: auto, which is path with an endpoint]
-    #[arg(long, value_name = "STYLE", ignore_case = true, help_heading = "S3")]
+    #[arg(long, value_name = "STYLE", ignore_case = true, help_heading = "Bucket")]
     url_style: Option<Style>,
     /// PEM file of the CA certificates to trust [default: the system's]
-    #[arg(long, value_name = "FILE", help_heading = "S3")]
+    #[arg(long, value_name = "FILE", help_heading = "Bucket")]
     trust_file: Option<PathBuf>,
     /// Where the credentials come from [default: environment, which is AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
-    /// AWS_SESSION_TOKEN]
-    #[arg(long, value_name = "SOURCE", ignore_case = true, help_heading = "S3")]
+    /// AWS_SESSION_TOKEN, or AZURE_STORAGE_KEY for Azure]
+    #[arg(long, value_name = "SOURCE", ignore_case = true, help_heading = "Bucket")]
     credentials_source: Option<CredentialsSource>,
     /// The STS server for `--credentials-source sts` [default: AWS_ENDPOINT_URL_STS, or that of the region]
-    #[arg(long, value_name = "URL", help_heading = "S3")]
+    #[arg(long, value_name = "URL", help_heading = "Bucket")]
     sts_endpoint: Option<String>,
     /// Sends no checksum header with writes, for a server that refuses it.
-    #[arg(long, help_heading = "S3")]
+    #[arg(long, help_heading = "Bucket")]
     no_checksum: bool,
+    /// The storage account of an az:// container [default: AZURE_STORAGE_ACCOUNT]
+    #[arg(long, value_name = "NAME", help_heading = "Bucket")]
+    azure_storage_account: Option<String>,
+    /// The client id for `--credentials-source azure_vm_instance_metadata` [default: the machine's own identity]
+    #[arg(long, value_name = "ID", help_heading = "Bucket")]
+    azure_managed_identity_id: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -66,6 +73,12 @@ enum CredentialsSource {
     AwsInstanceMetadata,
     Sts,
     Container,
+    #[value(alias = "gcp-instance-metadata")]
+    GcpInstanceMetadata,
+    #[value(alias = "azure-vm-instance-metadata")]
+    AzureVmInstanceMetadata,
+    #[value(alias = "azure-aks-oidc-federation")]
+    AzureAksOidcFederation,
 }
 
 #[derive(Debug, Args)]
@@ -121,8 +134,13 @@ pub(super) struct Backup {
 }
 
 impl Source {
-    /// Opens a store with the S3 flags.
+    /// Opens a store with the bucket's flags.
     pub fn open(&self, url: &str) -> Result<Store, String> {
+        let store = Store::open(&self.options(url)?).map_err(|error| error.to_string())?;
+        Ok(if is_bucket(&store) { store.retrying(warn_of_retry) } else { store })
+    }
+
+    fn options(&self, url: &str) -> Result<StoreOptions, String> {
         let options = StoreOptions {
             url: url.to_owned(),
             region: self.region.clone(),
@@ -135,26 +153,38 @@ impl Source {
             trust_file: self.trust_file.clone(),
             sts_endpoint: self.sts_endpoint.clone(),
             omits_checksum: self.no_checksum,
+            azure_account: self.azure_storage_account.clone(),
             credentials: match self.credentials_source {
                 None | Some(CredentialsSource::Environment) => Credentials::Environment,
                 Some(CredentialsSource::AwsInstanceMetadata) => Credentials::InstanceMetadata,
                 Some(CredentialsSource::Sts) => Credentials::WebIdentity,
                 Some(CredentialsSource::Container) => Credentials::Container,
+                Some(CredentialsSource::GcpInstanceMetadata) => Credentials::GoogleMetadata,
+                Some(CredentialsSource::AzureVmInstanceMetadata) => {
+                    Credentials::AzureManagedIdentity { client_id: self.azure_managed_identity_id.clone() }
+                }
+                Some(CredentialsSource::AzureAksOidcFederation) => Credentials::AzureWorkloadIdentity,
             },
         };
         if options.sts_endpoint.is_some() && options.credentials != Credentials::WebIdentity {
             return Err("--sts-endpoint needs --credentials-source sts".to_owned());
         }
-        let store = Store::open(&options).map_err(|error| error.to_string())?;
-        Ok(if is_s3(&store) { store.retrying(warn_of_retry) } else { store })
+        if self.azure_managed_identity_id.is_some()
+            && !matches!(options.credentials, Credentials::AzureManagedIdentity { .. })
+        {
+            return Err("--azure-managed-identity-id needs --credentials-source azure_vm_instance_metadata".to_owned());
+        }
+        if options.credentials == Credentials::GoogleMetadata && options.url_style == Some(UrlStyle::VirtualHost) {
+            return Err("--credentials-source gcp_instance_metadata takes only --url-style path".to_owned());
+        }
+        Ok(options)
     }
 
     /// Returns the backups that the flags name, at least one. `target` is another store that the command uses.
     pub fn find_all(&self, runtime: &Runtime, target: Option<&Store>) -> Result<Vec<Backup>, String> {
         let root = self.open(&self.from)?;
-        if !std::iter::once(&root).chain(target).any(is_s3) {
-            self.refuse_s3_flags()?;
-        }
+        let clouds: Vec<Cloud> = std::iter::once(&root).chain(target).filter_map(|it| Cloud::of(&it.url())).collect();
+        self.refuse_unused_flags(&clouds)?;
         let mut backups = runtime.block_on(search(&root)).map_err(|error| error.to_string())?;
         let all = clusters(&backups);
         backups.retain(|backup| self.cluster.as_ref().is_none_or(|cluster| cluster.trim() == backup.cluster));
@@ -188,17 +218,24 @@ impl Source {
         own.map_or_else(|| self.find(runtime, None), Ok)
     }
 
-    fn refuse_s3_flags(&self) -> Result<(), String> {
+    /// Refuses a flag that is for none of the clouds that the command uses.
+    fn refuse_unused_flags(&self, clouds: &[Cloud]) -> Result<(), String> {
+        let any = (!clouds.is_empty(), "s3://, gs:// and az://");
+        let like_s3 = (clouds.contains(&Cloud::S3) || clouds.contains(&Cloud::Google), "s3:// and gs://");
+        let azure = (clouds.contains(&Cloud::Azure), "az://");
         let flags = [
-            ("--endpoint", self.endpoint.is_some()),
-            ("--region", self.region.is_some()),
-            ("--url-style", self.url_style.is_some()),
-            ("--trust-file", self.trust_file.is_some()),
-            ("--credentials-source", self.credentials_source.is_some()),
-            ("--no-checksum", self.no_checksum),
+            ("--endpoint", self.endpoint.is_some(), any),
+            ("--region", self.region.is_some(), like_s3),
+            ("--url-style", self.url_style.is_some(), like_s3),
+            ("--trust-file", self.trust_file.is_some(), any),
+            ("--credentials-source", self.credentials_source.is_some(), any),
+            ("--no-checksum", self.no_checksum, like_s3),
+            ("--azure-storage-account", self.azure_storage_account.is_some(), azure),
         ];
-        let given = flags.iter().find(|(_, is_given)| *is_given);
-        given.map_or(Ok(()), |(flag, _)| Err(format!("{flag} is for s3:// URLs, and the store is a folder")))
+        let store = clouds.first().map_or_else(|| "a folder".to_owned(), |cloud| format!("{cloud}://"));
+        let unused = flags.into_iter().find(|(_, is_given, (applies, _))| *is_given && !*applies);
+        unused
+            .map_or(Ok(()), |(flag, _, (_, urls))| Err(format!("{flag} is for {urls} URLs, and the store is {store}")))
     }
 }
 
@@ -209,8 +246,8 @@ fn warn_of_retry(error: &std::io::Error) {
     }
 }
 
-pub(super) fn is_s3(store: &Store) -> bool {
-    store.url().starts_with("s3://")
+pub(super) fn is_bucket(store: &Store) -> bool {
+    Cloud::of(&store.url()).is_some()
 }
 
 fn clusters(backups: &[Backup]) -> String {
@@ -242,6 +279,30 @@ fn is_cluster_id(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn source(flags: &str) -> Source {
+        let words = format!("list --from=url {flags}");
+        let matches = Source::augment_args(clap::Command::new("list")).try_get_matches_from(words.split_whitespace());
+        <Source as clap::FromArgMatches>::from_arg_matches(&matches.unwrap()).unwrap()
+    }
+
+    #[test]
+    fn the_flags_of_azure_and_google_select_their_credentials_and_are_refused_elsewhere() {
+        let machine = Credentials::AzureManagedIdentity { client_id: Some("id".into()) };
+        for (flags, expected) in [
+            ("", Credentials::Environment),
+            ("--credentials-source gcp_instance_metadata", Credentials::GoogleMetadata),
+            ("--credentials-source azure_aks_oidc_federation", Credentials::AzureWorkloadIdentity),
+            ("--credentials-source azure_vm_instance_metadata --azure-managed-identity-id id", machine),
+        ] {
+            assert_eq!(source(flags).options("").unwrap().credentials, expected);
+        }
+        assert!(source("--azure-managed-identity-id id").options("").unwrap_err().contains("needs --credentials"));
+        let both = source("--azure-storage-account shop --region eu");
+        assert!(both.refuse_unused_flags(&[Cloud::Azure]).unwrap_err().starts_with("--region is for s3://"));
+        assert!(both.refuse_unused_flags(&[Cloud::Google]).unwrap_err().starts_with("--azure-storage-account"));
+        assert_eq!(both.refuse_unused_flags(&[Cloud::Azure, Cloud::S3]), Ok(()));
+    }
 
     #[test]
     fn a_restore_time_parses_as_a_date_epoch_milliseconds_or_a_relative_duration() {

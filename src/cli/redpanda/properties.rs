@@ -153,7 +153,8 @@ impl Properties {
             };
         }
         // A key or a bucket such as `#x` is text, although YAML reads it as a comment.
-        let is_text = name.starts_with("cloud_storage_") && (name.ends_with("_key") || name.ends_with("_bucket"));
+        let is_text = name.starts_with("cloud_storage_")
+            && ["_key", "_bucket", "_container", "_account"].iter().any(|end| name.ends_with(end));
         let is_meant =
             |parsed: &Value| !is_text || yaml.starts_with(['"', '\'']) && parsed.is_string() || yaml == "null";
         *place = yaml::parse(yaml).ok().filter(is_meant).unwrap_or_else(|| Value::from(yaml));

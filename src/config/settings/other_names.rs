@@ -169,6 +169,9 @@ impl Settings {
         for name in defaults.filter_map(|(name, _)| topic_setting(name)?.broker_name) {
             by_reason.entry((false, "tiered storage is off")).or_default().push(name);
         }
+        for name in self.store.without_meaning() {
+            by_reason.entry((false, "they apply only to requests that are signed as for S3")).or_default().push(name);
+        }
         for name in self.store.unused() {
             by_reason.entry((false, "tiered storage and the backup are off")).or_default().push(name);
         }

@@ -1,6 +1,6 @@
 //! The settings of the store, of tiered storage and of the backup, and how they fit together.
 //!
-//! Their descriptions are in `BROKER_SETTINGS`. The two keys can be set but not read back by name, so they reach no
+//! Their descriptions are in `BROKER_SETTINGS`. The keys can be set but not read back by name, so they reach no
 //! response and no log line.
 
 use std::time::Duration;
@@ -10,7 +10,23 @@ use super::{LIMIT, POSITIVE, Row};
 use crate::config::ConfigError;
 
 /// Values of `katomic.store.credentials.source`. All but `environment` and `container` are Redpanda's.
-const SOURCES: &[&str] = &["config_file", "environment", "aws_instance_metadata", "sts", "container"];
+const SOURCES: &[&str] = &[
+    "config_file",
+    "environment",
+    "aws_instance_metadata",
+    "sts",
+    "container",
+    GOOGLE_SOURCE,
+    AZURE_VM_SOURCE,
+    "azure_aks_oidc_federation",
+];
+const GOOGLE_SOURCE: &str = "gcp_instance_metadata";
+const AZURE_VM_SOURCE: &str = "azure_vm_instance_metadata";
+
+const AZURE_ACCOUNT: &str = "katomic.store.azure.storage.account";
+const AZURE_CONTAINER: &str = "katomic.store.azure.container";
+const AZURE_IDENTITY: &str = "katomic.store.azure.managed.identity.id";
+const AZURE_KEY: &str = "katomic.store.azure.shared.key";
 
 /// Values of `katomic.store.addressing`.
 const ADDRESSINGS: &[&str] = &["auto", "path", "virtual_host"];
@@ -39,6 +55,10 @@ pub(super) const TABLE: &[Row] = &[
     ("katomic.store.checksum.enable", |s| Flag(&mut s.store.sends_checksum)),
     ("katomic.store.access.key", |s| Secret(&mut s.store.keys.id)),
     ("katomic.store.secret.key", |s| Secret(&mut s.store.keys.secret)),
+    (AZURE_ACCOUNT, |s| Text(&mut s.store.azure_account, 0..=255)),
+    (AZURE_CONTAINER, |s| Text(&mut s.store.azure_container, 0..=255)),
+    (AZURE_IDENTITY, |s| Text(&mut s.store.azure_identity, 0..=255)),
+    (AZURE_KEY, |s| Secret(&mut s.store.keys.shared)),
     ("katomic.store.cache.bytes", |s| Long(&mut s.store.cache_bytes, 0..=1 << 50)),
 ];
 
@@ -60,15 +80,19 @@ pub struct StoreSettings {
     pub(crate) sts_endpoint: String,
     pub(crate) sends_checksum: bool,
     pub(crate) keys: Keys,
+    pub(crate) azure_account: String,
+    azure_container: String,
+    pub(crate) azure_identity: String,
     /// 0 stands for the default, as in Redpanda.
     pub(crate) cache_bytes: i64,
 }
 
-/// The access key and its secret. `Debug` shows neither.
+/// The access key with its secret, and Azure's shared key. `Debug` shows none.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Keys {
     pub id: String,
     pub secret: String,
+    pub shared: String,
 }
 
 impl std::fmt::Debug for Keys {
@@ -95,6 +119,9 @@ impl Default for StoreSettings {
             sts_endpoint: String::new(),
             sends_checksum: true,
             keys: Keys::default(),
+            azure_account: String::new(),
+            azure_container: String::new(),
+            azure_identity: String::new(),
             cache_bytes: 10 << 30,
         }
     }
@@ -133,18 +160,21 @@ impl StoreSettings {
     /// Redpanda ignores its bucket while `cloud_storage_enabled` is false. Such a bucket counts here only if it comes
     /// with credentials, and then gives access to what was archived.
     pub(crate) fn url(&self) -> Option<String> {
-        match (self.url.trim(), self.bucket.trim()) {
-            ("", "") => None,
-            ("", bucket) => (self.is_written() || self.has_credentials()).then(|| format!("s3://{bucket}")),
-            (url, _) => Some(url.to_owned()),
+        let is_used = self.is_written() || self.has_credentials();
+        match (self.url.trim(), self.bucket.trim(), self.azure_container.trim()) {
+            ("", "", "") => None,
+            ("", bucket, "") => is_used.then(|| format!("s3://{bucket}")),
+            ("", _, container) => is_used.then(|| format!("az://{container}")),
+            (url, ..) => Some(url.to_owned()),
         }
     }
 
     fn has_credentials(&self) -> bool {
-        self.credentials_source != SOURCES[0] || !(self.keys.id.is_empty() || self.keys.secret.is_empty())
+        let has_pair = !(self.keys.id.is_empty() || self.keys.secret.is_empty());
+        self.credentials_source != SOURCES[0] || has_pair || !self.keys.shared.is_empty()
     }
 
-    /// Returns the URL of the S3 server, or `None` for Amazon's.
+    /// Returns the URL of the server, or `None` for the cloud's own.
     ///
     /// # Errors
     /// If the endpoint, its port and the choice of TLS contradict each other.
@@ -178,9 +208,13 @@ impl StoreSettings {
         }
     }
 
-    /// Returns the given settings that only S3 uses.
-    fn of_s3(&self) -> Vec<&'static str> {
+    /// Returns the given settings that a folder does not use, with those of Azure first.
+    fn of_servers(&self) -> Vec<&'static str> {
         let given = [
+            (AZURE_ACCOUNT, !self.azure_account.trim().is_empty()),
+            (AZURE_CONTAINER, !self.azure_container.trim().is_empty()),
+            (AZURE_IDENTITY, !self.azure_identity.trim().is_empty()),
+            (AZURE_KEY, !self.keys.shared.is_empty()),
             ("katomic.store.bucket", !self.bucket.trim().is_empty()),
             ("katomic.store.region", !self.region.trim().is_empty()),
             ("katomic.store.endpoint", !self.endpoint.trim().is_empty()),
@@ -204,11 +238,24 @@ impl StoreSettings {
             unused.extend(self.copy_bytes_per_second().map(|_| "remote.log.manager.copy.max.bytes.per.second"));
         }
         if !self.is_written() && self.url().is_none() {
-            unused.extend(self.of_s3());
+            unused.extend(self.of_servers());
             let has_cache_size = ![0, Self::default().cache_bytes].contains(&self.cache_bytes);
             unused.extend(has_cache_size.then_some("katomic.store.cache.bytes"));
         }
         unused
+    }
+
+    /// Returns the given settings that mean nothing to this kind of store. Redpanda starts with them too.
+    pub(super) fn without_meaning(&self) -> Vec<&'static str> {
+        let is_azure = self.url().is_some_and(|url| split_scheme(&url).0 == "az");
+        let has_google_token = self.credentials_source == GOOGLE_SOURCE;
+        let mut given = self.of_servers();
+        given.retain(|name| match *name {
+            "katomic.store.region" | "katomic.store.checksum.enable" => is_azure,
+            "katomic.store.addressing" => is_azure || (has_google_token && self.addressing != "path"),
+            _ => false,
+        });
+        given
     }
 
     /// Checks that the settings name one usable store, if they need one.
@@ -218,7 +265,7 @@ impl StoreSettings {
     pub(in crate::config) fn check(&self, has_seeds: bool) -> Result<(), ConfigError> {
         let without_keys = "without a user or password: the keys have settings of their own";
         let (scheme, rest) = split_scheme(&self.url);
-        if self.endpoint.contains('@') {
+        if self.endpoint.contains(['@', '?', ';']) {
             return Err(bad_and_hidden("katomic.store.endpoint", without_keys));
         }
         if !["", "file"].contains(&scheme.as_str()) && rest.contains(['@', '?']) {
@@ -233,32 +280,60 @@ impl StoreSettings {
             }
             None => Default::default(),
         };
-        match (scheme.as_str(), self.of_s3().first()) {
-            ("s3", _) => self.check_s3(&url),
+        match (scheme.as_str(), self.of_servers().first()) {
+            ("az", _) => self.check_azure(&url),
+            (_, Some(name)) if name.contains(".azure.") => {
+                bad(&format!("az://CONTAINER/PREFIX, or left out for {AZURE_CONTAINER}, because {name} is given"))
+            }
+            ("s3" | "gs", _) => self.check_bucket(&url),
             ("" | "file", None) => Ok(()),
-            ("" | "file", Some(name)) => bad(&format!("s3://BUCKET/PREFIX, because {name} is given")),
-            _ => bad("s3://BUCKET/PREFIX, file:///FOLDER or a path; Azure and Google Cloud Storage are not supported"),
+            ("" | "file", Some(name)) => bad(&format!("a URL such as s3://BUCKET/PREFIX, because {name} is given")),
+            _ => bad("s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, file:///FOLDER or a path"),
         }
     }
 
-    fn check_s3(&self, url: &str) -> Result<(), ConfigError> {
-        let (bucket, of_url) = (self.bucket.trim(), split_scheme(url).1.split('/').next());
-        if !bucket.is_empty() && Some(bucket) != of_url {
-            let expected = "one name without a scheme or prefix, and the bucket of katomic.store.url if that is given";
-            return Err(ConfigError::bad("katomic.store.bucket", bucket, expected));
+    fn check_bucket(&self, url: &str) -> Result<(), ConfigError> {
+        check_short_form("katomic.store.bucket", &self.bucket, url)?;
+        let keys = [("katomic.store.access.key", &self.keys.id), ("katomic.store.secret.key", &self.keys.secret)];
+        if split_scheme(url).0 == "gs" {
+            return self.check_access("Google Cloud Storage", &keys, &["environment", GOOGLE_SOURCE]);
         }
+        self.check_access("S3", &keys, &["environment", "aws_instance_metadata", "sts", "container", GOOGLE_SOURCE])
+    }
+
+    fn check_azure(&self, url: &str) -> Result<(), ConfigError> {
+        check_short_form(AZURE_CONTAINER, &self.azure_container, url)?;
+        let of_s3 = ["katomic.store.bucket", "katomic.store.access.key", "katomic.store.secret.key"];
+        if let Some(name) = self.of_servers().into_iter().find(|name| of_s3.contains(name)) {
+            return Err(bad_and_hidden(name, "left out, because the store is an Azure container"));
+        }
+        if self.azure_account.trim().is_empty() && self.credentials_source != "environment" {
+            return Err(ConfigError::bad(AZURE_ACCOUNT, "", "given for an Azure container"));
+        }
+        if !self.azure_identity.trim().is_empty() && self.credentials_source != AZURE_VM_SOURCE {
+            let expected = format!("left out, unless the credentials source is {AZURE_VM_SOURCE}");
+            return Err(ConfigError::bad(AZURE_IDENTITY, &self.azure_identity, &expected));
+        }
+        let sources = ["environment", AZURE_VM_SOURCE, "azure_aks_oidc_federation"];
+        self.check_access("Azure", &[(AZURE_KEY, &self.keys.shared)], &sources)
+    }
+
+    /// Checks the endpoint, and that either all `keys` are given or one of the cloud's other `sources` is named.
+    fn check_access(&self, cloud: &str, keys: &[(&str, &String)], sources: &[&str]) -> Result<(), ConfigError> {
         self.endpoint()?;
-        let source = self.credentials_source;
+        let (source, others) = (self.credentials_source, sources.join(" or "));
+        if source != SOURCES[0] && !sources.contains(&source) {
+            let expected = format!("config_file or {others} for {cloud}");
+            return Err(ConfigError::bad("katomic.store.credentials.source", source, &expected));
+        }
         if source != "sts" && !self.sts_endpoint.trim().is_empty() {
             return Err(bad_and_hidden("katomic.store.sts.endpoint", "left out, unless the credentials source is sts"));
         }
-        let keys = [("katomic.store.access.key", &self.keys.id), ("katomic.store.secret.key", &self.keys.secret)];
-        match keys.into_iter().find(|(_, key)| key.is_empty() == (source == SOURCES[0])) {
+        match keys.iter().copied().find(|(_, key)| key.is_empty() == (source == SOURCES[0])) {
             None => Ok(()),
             Some((name, _)) if source == SOURCES[0] => {
-                let expected = "given for S3, unless katomic.store.credentials.source is environment, \
-                                aws_instance_metadata, sts or container";
-                Err(ConfigError::bad(name, "", expected))
+                let expected = format!("given for {cloud}, unless katomic.store.credentials.source is {others}");
+                Err(ConfigError::bad(name, "", &expected))
             }
             Some((name, _)) => {
                 Err(bad_and_hidden(name, &format!("left out, because katomic.store.credentials.source is {source}")))
@@ -267,12 +342,26 @@ impl StoreSettings {
     }
 }
 
+/// Checks that a bucket or container, if the setting `key` gives one, is that of `url`.
+fn check_short_form(key: &str, name: &str, url: &str) -> Result<(), ConfigError> {
+    let (name, kind) = (name.trim(), key.rsplit('.').next().unwrap_or_default());
+    if name.is_empty() || Some(name) == split_scheme(url).1.split('/').next() {
+        return Ok(());
+    }
+    let expected = format!("one name without a scheme or prefix, and the {kind} of katomic.store.url if that is given");
+    // A container's URL may end in a SAS token.
+    Err(ConfigError::bad(key, name.split('?').next().unwrap_or_default(), &expected))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::{Choices, Config, SettingValue};
 
     const KEYS: &str = "cloud_storage_access_key=AKID cloud_storage_secret_key=hunter2";
+    const AZURE: &str =
+        "cloud_storage_enabled=true cloud_storage_azure_storage_account=shop cloud_storage_azure_container=box";
+    const SHARED_KEY: &str = "cloud_storage_azure_shared_key=hunter2";
 
     /// Resolves settings that are separated by spaces. `seeds` is among them.
     fn config(settings: &str) -> Result<Config, String> {
@@ -307,6 +396,30 @@ mod tests {
     }
 
     #[test]
+    fn redpandas_settings_for_azure_and_google_name_a_store() {
+        for more in [
+            SHARED_KEY,
+            "cloud_storage_credentials_source=azure_vm_instance_metadata cloud_storage_azure_managed_identity_id=i",
+            "cloud_storage_credentials_source=azure_aks_oidc_federation cloud_storage_azure_shared_key=null \
+             cloud_storage_backend=azure cloud_storage_azure_hierarchical_namespace_enabled=true \
+             cloud_storage_azure_adls_endpoint=dfs.test cloud_storage_azure_adls_port=443",
+        ] {
+            let azure = store(&format!("{AZURE} {more} cloud_storage_region=westus"));
+            assert_eq!((azure.url().as_deref(), azure.azure_account.as_str()), (Some("az://box"), "shop"));
+            assert_eq!(azure.without_meaning(), ["katomic.store.region"]);
+            assert!(!format!("{azure:?}").contains("hunter2"));
+        }
+        assert_eq!(store("cloud_storage_azure_container=box").unused(), [AZURE_CONTAINER]);
+        for more in [KEYS, "cloud_storage_credentials_source=gcp_instance_metadata"] {
+            let google = store(&format!(
+                "cloud_storage_bucket=b cloud_storage_region=us-west1 cloud_storage_backend=google_s3_compat \
+                 cloud_storage_api_endpoint=storage.googleapis.com {more}"
+            ));
+            assert_eq!((google.url().as_deref(), google.without_meaning().len()), (Some("s3://b"), 0));
+        }
+    }
+
+    #[test]
     fn without_tiering_or_backup_an_object_store_needs_a_url_or_a_bucket_with_credentials() {
         assert_eq!((store("").url(), store("").is_written(), store("").unused().len()), (None, false, 0));
         let bucket = store("cloud_storage_enabled=false cloud_storage_bucket=b seeds=a");
@@ -329,9 +442,21 @@ mod tests {
             ("katomic.store.url=s3://b katomic.store.access.key=AKID".into(), "secret.key=: must be given"),
             ("katomic.store.url=s3://AKID:hunter2@b".into(), "without a user or password"),
             ("katomic.store.endpoint=http://AKID:hunter2@m".into(), "without a user or password"),
-            ("katomic.store.url=gs://b".into(), "Google Cloud Storage are not supported"),
-            ("cloud_storage_azure_shared_key=hunter2".into(), "S3"),
-            ("cloud_storage_credentials_source=gcp_instance_metadata".into(), "config_file or environment or"),
+            ("katomic.store.url=abfs://b".into(), "az://CONTAINER/PREFIX"),
+            ("katomic.store.url=gs://b".into(), "given for Google Cloud Storage"),
+            ("katomic.store.url=gs://b cloud_storage_credentials_source=sts".into(), "or gcp_instance_metadata"),
+            ("cloud_storage_credentials_source=azure_cli".into(), "config_file or environment or"),
+            (format!("cloud_storage_enabled=true {SHARED_KEY}"), "left out for katomic.store.azure.container"),
+            (format!("katomic.store.url=az://box {SHARED_KEY}"), "storage.account=: must be given"),
+            (format!("{s3} {SHARED_KEY}"), "because katomic.store.azure.shared.key is given"),
+            (AZURE.into(), "shared.key=: must be given for Azure"),
+            (format!("{AZURE} {KEYS}"), "because the store is an Azure container"),
+            (format!("{AZURE} cloud_storage_bucket=b"), "because the store is an Azure container"),
+            (format!("{AZURE} katomic.store.url=az://other"), "the container of katomic.store.url"),
+            (format!("{AZURE} katomic.store.endpoint=https://m?sig=hunter2"), "settings of their own"),
+            (format!("{AZURE} cloud_storage_credentials_source=sts"), "azure_aks_oidc_federation for Azure"),
+            (format!("{AZURE} cloud_storage_azure_managed_identity_id=i"), "unless the credentials source is"),
+            (format!("{AZURE} {SHARED_KEY} cloud_storage_credentials_source=environment"), "left out, because"),
             ("remote.log.storage.manager.class.name=a.B".into(), "katomic.store.url"),
             ("katomic.retention.paused=true".into(), "for the whole cluster"),
             (format!("cloud_storage_enabled=true {KEYS}"), "s3://BUCKET/PREFIX, because katomic.store.access.key"),

@@ -77,7 +77,7 @@ impl Settings {
 
     /// Returns whether a setting's value is never shown.
     pub(crate) fn is_secret(name: &str) -> bool {
-        matches!(name, "katomic.store.access.key" | "katomic.store.secret.key")
+        matches!(name, "katomic.store.access.key" | "katomic.store.secret.key" | "katomic.store.azure.shared.key")
     }
 
     pub(super) fn place(&mut self, key: &str) -> Option<Place<'_>> {

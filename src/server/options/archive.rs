@@ -53,13 +53,39 @@ fn store_options(settings: &StoreSettings, url: String) -> Result<StoreOptions, 
         trust_file: given(&settings.trust_file).map(Into::into),
         sts_endpoint: given(&settings.sts_endpoint),
         omits_checksum: !settings.sends_checksum,
+        azure_account: given(&settings.azure_account),
         credentials: match settings.credentials_source {
             "environment" => Credentials::Environment,
             "aws_instance_metadata" => Credentials::InstanceMetadata,
             "sts" => Credentials::WebIdentity,
             "container" => Credentials::Container,
+            "gcp_instance_metadata" => Credentials::GoogleMetadata,
+            "azure_vm_instance_metadata" => {
+                Credentials::AzureManagedIdentity { client_id: given(&settings.azure_identity) }
+            }
+            "azure_aks_oidc_federation" => Credentials::AzureWorkloadIdentity,
+            _ if !keys.shared.is_empty() => Credentials::SharedKey(keys.shared),
             _ if keys.id.is_empty() => Credentials::None,
             _ => Credentials::Keys { id: keys.id, secret: keys.secret },
         },
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_credentials_source_of_azure_and_google_selects_only_itself() {
+        for (source, expected) in [
+            ("config_file", Credentials::None),
+            ("gcp_instance_metadata", Credentials::GoogleMetadata),
+            ("azure_vm_instance_metadata", Credentials::AzureManagedIdentity { client_id: Some("id".into()) }),
+            ("azure_aks_oidc_federation", Credentials::AzureWorkloadIdentity),
+        ] {
+            let mut settings = StoreSettings::default();
+            (settings.credentials_source, settings.azure_identity) = (source, "id".to_owned());
+            assert_eq!(store_options(&settings, String::new()).unwrap().credentials, expected);
+        }
+    }
 }

@@ -5,16 +5,16 @@ use std::path::{Component, Path, PathBuf};
 
 use percent_encoding::percent_decode_str;
 
-use crate::store::is_valid_key;
+use crate::store::{Cloud, is_valid_key};
 
-const FORMS: &str = "use s3://bucket/prefix, file:///folder or a path";
+const FORMS: &str = "use s3://bucket/prefix, gs://bucket/prefix, az://container/prefix, file:///folder or a path";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Location {
     /// An absolute path without `.` and `..`.
     Folder(PathBuf),
     /// The prefix is empty, or a valid key.
-    S3 { bucket: String, prefix: String },
+    Bucket { cloud: Cloud, name: String, prefix: String },
 }
 
 impl Location {
@@ -28,13 +28,15 @@ impl Location {
         let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
         let scheme = url.split_once(':').filter(|(scheme, rest)| is_scheme(scheme) && rest.starts_with('/'));
         let location = match scheme.map(|(scheme, rest)| (scheme.to_ascii_lowercase(), rest)) {
-            None if url.to_ascii_lowercase().starts_with("s3:") => Err(FORMS.to_owned()),
+            None if Cloud::of(url).is_some() => Err(FORMS.to_owned()),
             None if url.starts_with("~/") => Err("~ is not expanded; write the whole path".to_owned()),
             None => folder(url),
-            Some((scheme, rest)) => match (scheme.as_str(), rest.strip_prefix("//")) {
+            Some((scheme, rest)) => match (scheme.as_str(), Cloud::of(url).zip(rest.strip_prefix("//"))) {
                 ("file", _) => file_url(rest),
-                ("s3", Some(rest)) => bucket(rest),
-                ("http" | "https", _) => Err("use s3://bucket/prefix, and give the server as the endpoint".to_owned()),
+                (_, Some((cloud, rest))) => bucket(cloud, rest),
+                ("http" | "https", _) => {
+                    Err("use s3://, gs:// or az://, and give the server as the endpoint".to_owned())
+                }
                 _ => Err(FORMS.to_owned()),
             },
         };
@@ -69,22 +71,27 @@ fn folder(path: &str) -> Result<Location, String> {
     Ok(Location::Folder(resolved))
 }
 
-fn bucket(rest: &str) -> Result<Location, String> {
+fn bucket(cloud: Cloud, rest: &str) -> Result<Location, String> {
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     if bucket.contains(':') || bucket.contains('@') || prefix.contains('?') {
         return Err("it takes no keys, port or query; credentials and the endpoint are given separately".to_owned());
+    }
+    let is_word = |word: &str| !word.is_empty() && word.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
+    let is_container = (3..=63).contains(&bucket.len()) && bucket.split('-').all(is_word);
+    if cloud == Cloud::Azure && !is_container {
+        return Err("a container's name has 3 to 63 small letters, digits and single hyphens".to_owned());
     }
     // Wider than today's rules of AWS: old buckets and other servers have capitals and underscores.
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
     if !bucket.starts_with(|c: char| c.is_ascii_alphanumeric()) || !bucket.chars().all(is_allowed) || bucket.len() > 255
     {
-        return Err("s3:// must be followed by a bucket's name, of letters, digits, dots and hyphens".to_owned());
+        return Err(format!("{cloud}:// must be followed by a bucket's name, of letters, digits, dots and hyphens"));
     }
     let prefix = prefix.trim_matches('/');
     if !prefix.is_empty() && (!is_valid_key(prefix) || prefix.len() > 512) {
         return Err("its prefix has //, . or .. in it, or is longer than 512 bytes".to_owned());
     }
-    Ok(Location::S3 { bucket: bucket.to_owned(), prefix: prefix.to_owned() })
+    Ok(Location::Bucket { cloud, name: bucket.to_owned(), prefix: prefix.to_owned() })
 }
 
 impl fmt::Display for Location {
@@ -92,8 +99,8 @@ impl fmt::Display for Location {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Folder(dir) => write!(formatter, "file://{}", dir.to_string_lossy().replace('%', "%25")),
-            Self::S3 { bucket, prefix } if prefix.is_empty() => write!(formatter, "s3://{bucket}"),
-            Self::S3 { bucket, prefix } => write!(formatter, "s3://{bucket}/{prefix}"),
+            Self::Bucket { cloud, name, prefix } if prefix.is_empty() => write!(formatter, "{cloud}://{name}"),
+            Self::Bucket { cloud, name, prefix } => write!(formatter, "{cloud}://{name}/{prefix}"),
         }
     }
 }

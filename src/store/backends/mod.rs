@@ -1,11 +1,11 @@
-//! The folder and S3, through the `object_store` crate.
+//! The folder and the buckets of the clouds, through the `object_store` crate.
 //!
 //! Their requests run on a runtime of their own, so that signing, TLS and a slow store take no time from the threads
 //! that serve clients, and connections outlive the runtime of any one caller.
 
+pub(super) mod bucket;
 mod folder;
 mod location;
-pub(super) mod s3;
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,9 @@ pub(super) fn open(options: &StoreOptions) -> Result<(Arc<dyn Backend>, String),
     let url = location.to_string();
     let backend: Result<Arc<dyn Backend>, String> = match location {
         Location::Folder(dir) => folder::Folder::open(&dir).map(|folder| Arc::new(folder) as _),
-        Location::S3 { bucket, prefix } => s3::S3::open(&bucket, &prefix, options).map(|s3| Arc::new(s3) as _),
+        Location::Bucket { cloud, name, prefix } => {
+            bucket::Remote::open(cloud, &name, &prefix, options).map(|remote| Arc::new(remote) as _)
+        }
     };
     Ok((backend.map_err(|error| format!("cannot open {url}: {error}"))?, url))
 }

@@ -1,9 +1,14 @@
 //! Tests of the store. `suite.rs` holds what every backend must do.
 
+mod azure;
+mod azurite;
 mod cache;
 mod connections;
 mod faulty;
 mod folder;
+mod google;
+mod mock;
+pub(super) mod relay;
 mod requests;
 mod s3;
 mod suite;

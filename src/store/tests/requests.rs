@@ -5,17 +5,42 @@ use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, Ht
 use parking_lot::Mutex;
 
 use super::*;
-use crate::store::backends::s3::{S3, client};
+use crate::store::backends::bucket::{Client, Remote, s3 as s3_client};
 
 /// The status and body for a URL, given the number of earlier requests. `None` never answers.
-type Script = fn(&str, usize) -> Option<(u16, &'static str)>;
+pub(super) type Script = fn(&str, usize) -> Option<(u16, &'static str)>;
 
-#[derive(Clone, Debug)]
-struct Server {
-    script: Script,
+/// The same for a whole request with its body.
+type Handler = dyn Fn(&HttpRequest, usize) -> Option<HttpResponse> + Send + Sync;
+
+#[derive(Clone)]
+pub(super) struct Server {
+    handler: Arc<Handler>,
     /// The time until each answer.
     delay: std::time::Duration,
-    requests: Arc<Mutex<Vec<HttpRequest>>>,
+    pub requests: Arc<Mutex<Vec<HttpRequest>>>,
+}
+
+impl Debug for Server {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Server")
+    }
+}
+
+pub(super) const MODIFIED: &str = "Sat, 01 Jan 2000 00:00:00 GMT";
+
+pub(super) fn response(status: u16, body: impl Into<Bytes>) -> HttpResponse {
+    let body: Bytes = body.into();
+    let mut response = HttpResponse::new(body.clone().into());
+    *response.status_mut() = status.try_into().unwrap();
+    response.headers_mut().insert("etag", "\"1\"".try_into().unwrap());
+    response.headers_mut().insert("last-modified", MODIFIED.try_into().unwrap());
+    response.headers_mut().insert("content-length", body.len().into());
+    response
+}
+
+pub(super) fn header<'a>(request: &'a HttpRequest, name: &str) -> &'a str {
+    request.headers().get(name).map_or("", |value| value.to_str().unwrap())
 }
 
 impl HttpConnector for Server {
@@ -27,41 +52,50 @@ impl HttpConnector for Server {
 #[async_trait::async_trait]
 impl HttpService for Server {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let answer = (self.script)(&request.uri().to_string(), self.requests.lock().len());
+        let (mut head, body) = request.into_parts();
+        // A real client adds this header, and signatures cover it.
+        head.headers.insert("host", head.uri.authority().unwrap().as_str().try_into().unwrap());
+        let body = http_body_util::BodyExt::collect(body).await.unwrap().to_bytes();
+        let request = HttpRequest::from_parts(head, body.into());
+        let answer = (self.handler)(&request, self.requests.lock().len());
         self.requests.lock().push(request);
-        let Some((status, body)) = answer else { return std::future::pending().await };
+        let Some(response) = answer else { return std::future::pending().await };
         tokio::time::sleep(self.delay).await;
-        let mut response = HttpResponse::new(body.to_owned().into());
-        *response.status_mut() = status.try_into().unwrap();
-        response.headers_mut().insert("etag", "\"1\"".try_into().unwrap());
         Ok(response)
     }
 }
 
 impl Server {
-    fn new(script: Script) -> Self {
-        Self { script, delay: Default::default(), requests: Arc::default() }
+    pub fn new(script: Script) -> Self {
+        Self::handling(move |request, earlier| {
+            script(&request.uri().to_string(), earlier).map(|(status, body)| response(status, body))
+        })
     }
 
-    fn open(&self, bucket: &str, options: &StoreOptions, variables: &[(&str, &str)]) -> Result<Store, String> {
+    pub fn handling(handler: impl Fn(&HttpRequest, usize) -> Option<HttpResponse> + Send + Sync + 'static) -> Self {
+        Self { handler: Arc::new(handler), delay: Default::default(), requests: Arc::default() }
+    }
+
+    /// Opens a bucket of S3, or of the cloud that the options' URL names.
+    pub fn open(&self, bucket: &str, options: &StoreOptions, variables: &[(&str, &str)]) -> Result<Store, String> {
         let variable = |name: &str| variables.iter().find(|(known, _)| *known == name).map(|found| found.1.to_owned());
-        let client = client::configure(bucket, options, &variable)?.with_http_connector(self.clone()).build().unwrap();
+        let cloud = Cloud::of(&options.url).unwrap_or(Cloud::S3);
+        let client = Client::open(cloud, bucket, options, &variable, |_| self.clone())?;
         Ok(Store {
-            backend: Arc::new(S3::new(client, "prefix")?),
-            root: "s3://bucket/prefix".into(),
+            backend: Arc::new(Remote::new(client, "prefix")?),
+            root: format!("{cloud}://bucket/prefix").into(),
             prefix: "".into(),
         })
     }
 
     /// Returns the URLs that were asked for, without their queries.
-    fn urls(&self) -> Vec<String> {
+    pub fn urls(&self) -> Vec<String> {
         let url = |request: &HttpRequest| request.uri().to_string().split('?').next().unwrap().to_owned();
         self.requests.lock().iter().map(url).collect()
     }
 
-    fn last_header(&self, name: &str) -> String {
-        let requests = self.requests.lock();
-        requests.last().unwrap().headers().get(name).map_or("", |value| value.to_str().unwrap()).to_owned()
+    pub fn last_header(&self, name: &str) -> String {
+        header(self.requests.lock().last().unwrap(), name).to_owned()
     }
 }
 
@@ -72,7 +106,7 @@ fn with(credentials: Credentials) -> StoreOptions {
     StoreOptions { credentials, ..s3_options("", "s3.test") }
 }
 
-fn accept(_: &str, _: usize) -> Option<(u16, &'static str)> {
+pub(super) fn accept(_: &str, _: usize) -> Option<(u16, &'static str)> {
     Some((200, ""))
 }
 
@@ -133,9 +167,10 @@ async fn s3_requests_use_the_instance_role_when_it_is_configured() {
         r#"{"AccessKeyId":"of-role","SecretAccessKey":"s","Token":"t","Expiration":"2100-01-01T00:00:00Z"}"#;
     let server = Server::new(|_, earlier| Some((200, ["token", "role", GRANT, ""][earlier])));
     // The address is replaced as well, so that not even a request without a socket names the real one.
-    let builder = client::configure("bucket", &with(Credentials::InstanceMetadata), &|_| Some("variable".into()));
-    let builder = builder.unwrap().with_metadata_endpoint("http://metadata.test").with_http_connector(server.clone());
-    let backend = S3::new(builder.build().unwrap(), "prefix").unwrap();
+    let options = with(Credentials::InstanceMetadata);
+    let builder = s3_client::configure("bucket", &options, &|_| Some("variable".into()), |_| server.clone());
+    let builder = builder.unwrap().with_metadata_endpoint("http://metadata.test");
+    let backend = Remote::new(s3_client::build(builder).unwrap(), "prefix").unwrap();
     backend.put("key", [content(1), Bytes::new()]).await.unwrap();
     let urls = server.urls();
     assert_eq!([&urls[0], &urls[3]], ["http://metadata.test/latest/api/token", OBJECT]);

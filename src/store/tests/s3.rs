@@ -17,7 +17,7 @@ fn open() -> (Store, ()) {
 suite!(open, #[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]);
 
 /// Returns the messages with which the operations fail.
-async fn failures(store: &Store) -> [String; 5] {
+pub(super) async fn failures(store: &Store) -> [String; 5] {
     [
         failure(store.put("a/b", content(1)).await),
         failure(store.get("a/b").await),
@@ -52,7 +52,10 @@ async fn a_missing_bucket_is_not_an_empty_store() {
 #[tokio::test]
 #[ignore = "needs SeaweedFS, by scripts/test.sh --only backup"]
 async fn a_paginated_s3_listing_returns_every_key() {
-    let (store, ()) = open();
+    check_long_listings(open().0).await;
+}
+
+pub(super) async fn check_long_listings(store: Store) {
     let names: Vec<String> = (0..1100).map(|number| format!("{number:04}")).collect();
     for suffix in ["", "/0"] {
         let written: Vec<String> = names.iter().map(|name| format!("many/{name}{suffix}")).collect();

@@ -37,7 +37,7 @@ fn an_unsupported_or_mistyped_retention_setting_fails_startup() {
         (&["redpanda.log_cleanup_policy=compcat"], "must be one of: compact, delete"),
         (&["log.cleanup.policy=compact", "katomic.feature.level.max=0"], "at least 1 to follow log.cleanup.policy"),
         (&["redpanda.cloud_storage_enabled=true", "redpanda.cloud_storage_bucket=b"], "must be given for S3"),
-        (&["redpanda.cloud_storage_azure_container=c"], "Azure and Google Cloud Storage are not supported"),
+        (&["redpanda.cloud_storage_enabled=true", "redpanda.cloud_storage_azure_container=c"], "given for an Azure"),
         (&["num.partition=3"], "did you mean num.partitions?"),
     ] {
         // The other modes only warn of this one.

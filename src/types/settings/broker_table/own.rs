@@ -198,13 +198,41 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "Requests slower than this are logged; 0 turns that off.",
     ),
-    setting("katomic.store.access.key", String, None, Any, "The S3 access key id. It is never shown."),
+    setting(
+        "katomic.store.access.key",
+        String,
+        None,
+        Any,
+        "The id of an S3 access key or of Google's HMAC key. It is never shown.",
+    ),
     setting(
         "katomic.store.addressing",
         String,
         Some("auto"),
         Any,
         "Where a request to S3 names the bucket: `path` or `virtual_host`. `auto` is `path` with an endpoint.",
+    ),
+    setting("katomic.store.azure.container", String, Some(""), Any, "Short for katomic.store.url=az://CONTAINER."),
+    setting(
+        "katomic.store.azure.managed.identity.id",
+        String,
+        Some(""),
+        Any,
+        "The client id for the credentials source `azure_vm_instance_metadata`; if empty, the machine's own identity.",
+    ),
+    setting(
+        "katomic.store.azure.shared.key",
+        String,
+        None,
+        Any,
+        "The key of the Azure storage account, in Base64. It is never shown.",
+    ),
+    setting(
+        "katomic.store.azure.storage.account",
+        String,
+        Some(""),
+        Any,
+        "The Azure storage account that has the container.",
     ),
     setting("katomic.store.bucket", String, Some(""), Any, "Short for katomic.store.url=s3://BUCKET."),
     setting(
@@ -219,23 +247,24 @@ pub(super) const OWN: &[Setting] = &[
         Boolean,
         Some("true"),
         Any,
-        "Whether each write to S3 has a checksum header.",
+        "Whether each write to S3 has a checksum header. Writes to Azure and Google have none.",
     ),
     setting(
         "katomic.store.credentials.source",
         String,
         Some("config_file"),
         Any,
-        "Where the credentials for S3 come from: `config_file` (the two keys), `environment` (AWS_ACCESS_KEY_ID, \
-         AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), `aws_instance_metadata`, `sts` (a web identity), or \
-         `container` (ECS, EKS Pod Identity).",
+        "Where the store's credentials come from: `config_file` (the keys among these settings), `environment` \
+         (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or AZURE_STORAGE_KEY), \
+         `aws_instance_metadata`, `sts` (a web identity), `container` (ECS, EKS Pod Identity), \
+         `gcp_instance_metadata`, `azure_vm_instance_metadata` or `azure_aks_oidc_federation`.",
     ),
     setting(
         "katomic.store.endpoint",
         String,
         Some(""),
         Any,
-        "The S3 server, if it is not Amazon's: a host, HOST:PORT, or a URL with http or https.",
+        "The store's server, if it is not the cloud's own: a host, HOST:PORT, or a URL with http or https.",
     ),
     setting("katomic.store.port", Int, None, Any, "The endpoint's port, if the endpoint names none."),
     setting(
@@ -243,9 +272,15 @@ pub(super) const OWN: &[Setting] = &[
         String,
         Some(""),
         Any,
-        "The region of the bucket; if empty, AWS_REGION or us-east-1.",
+        "The region of the bucket; if empty, AWS_REGION or us-east-1. Azure and Google need none.",
     ),
-    setting("katomic.store.secret.key", String, None, Any, "The S3 secret access key. It is never shown."),
+    setting(
+        "katomic.store.secret.key",
+        String,
+        None,
+        Any,
+        "The secret of the access key or HMAC key. It is never shown.",
+    ),
     setting(
         "katomic.store.sts.endpoint",
         String,
@@ -258,22 +293,22 @@ pub(super) const OWN: &[Setting] = &[
         Boolean,
         Some("false"),
         Any,
-        "Whether an S3 endpoint without a scheme uses plain HTTP.",
+        "Whether an endpoint without a scheme uses plain HTTP.",
     ),
     setting(
         "katomic.store.trust.file",
         String,
         Some(""),
         Any,
-        "A PEM file with the CA certificates to trust for S3, instead of the system's.",
+        "A PEM file with the CA certificates to trust for the store, instead of the system's.",
     ),
     setting(
         "katomic.store.url",
         String,
         Some(""),
         Any,
-        "The store for tiered storage and the backup: s3://BUCKET/PREFIX, file:///FOLDER or a path. A node without \
-         seeds defaults to the folder `store` in its data directory.",
+        "The store for tiered storage and the backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX, \
+         file:///FOLDER or a path. A node without seeds defaults to the folder `store` in its data directory.",
     ),
     setting(
         "katomic.threads.network",

@@ -4,7 +4,6 @@
 use super::Meaning::{Alias, Flag, Holds, InSeconds, Needs, NeedsInProduction, Prefers, Security};
 use super::{OFF, Row};
 
-const ONLY_S3: &str = "the store is a folder or S3; Azure and Google Cloud Storage are not supported";
 const NO_LAG: &str = "a segment is uploaded as soon as it is closed";
 const NO_PLUGINS: &str = "Katomic loads no Java classes";
 const NO_VALIDATION: &str = "records are not validated against the schema registry";
@@ -56,6 +55,10 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("cloud_storage_credentials_source", Alias("katomic.store.credentials.source")),
     ("cloud_storage_access_key", Alias("katomic.store.access.key")),
     ("cloud_storage_secret_key", Alias("katomic.store.secret.key")),
+    ("cloud_storage_azure_storage_account", Alias("katomic.store.azure.storage.account")),
+    ("cloud_storage_azure_container", Alias("katomic.store.azure.container")),
+    ("cloud_storage_azure_shared_key", Alias("katomic.store.azure.shared.key")),
+    ("cloud_storage_azure_managed_identity_id", Alias("katomic.store.azure.managed.identity.id")),
     ("cloud_storage_cache_size", Alias("katomic.store.cache.bytes")),
     ("cloud_storage_enable_remote_write", Alias("katomic.default.remote.write")),
     ("default_redpanda_storage_mode", Alias("katomic.default.storage.mode")),
@@ -102,8 +105,17 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ),
     // Tiered storage.
     ("confluent.tier.enable", NeedsInProduction(OFF, "remote.log.storage.system.enable turns tiered storage on")),
-    ("cloud_storage_azure_*", Needs(OFF, ONLY_S3)),
-    ("cloud_storage_backend", Needs("aws minio oracle_s3_compat linode_s3_compat unknown", ONLY_S3)),
+    (
+        "cloud_storage_azure_hierarchical_namespace_enabled cloud_storage_azure_adls_*",
+        Holds("the Blob endpoint serves accounts with and without a hierarchical namespace"),
+    ),
+    (
+        "cloud_storage_backend",
+        Needs(
+            "aws azure google_s3_compat minio oracle_s3_compat linode_s3_compat unknown",
+            "the kind of store follows from its other settings",
+        ),
+    ),
     (
         "remote.log.storage.manager.class.* rsm.config.*",
         Needs("", "Katomic loads no Java classes, and katomic.store.url names the store"),

@@ -1,9 +1,12 @@
-//! A store in an S3 bucket.
+//! A store in a bucket of S3 or Google Cloud Storage, or in a container of Azure Blob Storage.
 //!
-//! It uses only PutObject, GetObject, ListObjectsV2 and DeleteObject. All are idempotent, because a key never gets
-//! other content. So a request that stalls is simply sent again, and the first answer counts.
+//! It only puts, gets, lists and deletes single objects. All of that is idempotent, because a key never gets other
+//! content. So a request that stalls is simply sent again, and the first answer counts.
 
-pub(in crate::store) mod client;
+mod azure;
+mod google;
+mod http;
+pub(in crate::store) mod s3;
 mod uplink;
 
 use std::error::Error;
@@ -12,15 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
-use futures_util::{StreamExt, TryStreamExt};
-use object_store::aws::AmazonS3;
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use object_store::client::HttpConnector;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
-use object_store::{ListResult, ObjectStoreExt, PutPayload};
+use object_store::{GetResult, ListResult, ObjectStore, ObjectStoreExt, PutPayload};
 
+use self::http::{Connector, Variables};
 use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
-use crate::store::{Answer, Backend, Each, Object, StoreOptions};
+use crate::store::{Answer, Backend, Cloud, Each, Object, StoreOptions, join};
 use uplink::Uplink;
 
 /// The time without an answer after which a request is sent again. A write gets more, for its bytes.
@@ -29,11 +34,15 @@ const STALL: Duration = Duration::from_secs(1);
 const COPIES_AFTER_STALLS: [u32; 3] = [0, 1, 4];
 /// Objects of a folder that are deleted at once.
 const DELETES_MAX: usize = 16;
+/// The entries in a page of Azure's listings. It is the default of the other clouds, which the time limits suit.
+const PAGE_ENTRIES: usize = 1_000;
+/// The codes with which a 404 is about the bucket or the account. Such a store is down, and has not lost the object.
+const NO_STORE_CODES: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "ResourceNotFound"];
 /// The characters of a server's text that an error keeps.
 const MESSAGE_CHARS_MAX: usize = 500;
 
 #[derive(Debug)]
-pub(in crate::store) struct S3 {
+pub(in crate::store) struct Remote {
     runtime: Arc<Runtime>,
     uplink: Arc<Uplink>,
     bucket: Bucket,
@@ -41,24 +50,63 @@ pub(in crate::store) struct S3 {
 
 #[derive(Clone)]
 struct Bucket {
-    client: AmazonS3,
+    client: Client,
     root: Path,
+}
+
+/// The client of one bucket.
+#[derive(Clone)]
+pub(in crate::store) struct Client {
+    objects: Arc<dyn ObjectStore>,
+    pages: Arc<dyn PaginatedListStore>,
+    dialect: Dialect,
+}
+
+/// How a server's listings continue, and how it deletes.
+#[derive(Clone)]
+enum Dialect {
+    S3,
+    Google,
+    Azure(Arc<azure::Container>),
+}
+
+impl Client {
+    /// Sends no request. With `connector`, tests replace the HTTP client.
+    pub fn open<C: HttpConnector>(
+        cloud: Cloud,
+        bucket: &str,
+        options: &StoreOptions,
+        variables: Variables<'_>,
+        connector: impl FnOnce(Connector) -> C,
+    ) -> Result<Self, String> {
+        let variables = &|name: &str| variables(name).filter(|value| !value.trim().is_empty());
+        match cloud {
+            Cloud::S3 if !google::is_named_by(options) => s3::client(bucket, options, variables, connector),
+            Cloud::S3 | Cloud::Google => google::client(bucket, options, variables, connector),
+            Cloud::Azure => azure::client(bucket, options, variables, connector),
+        }
+    }
+
+    fn new<S: ObjectStore + PaginatedListStore>(store: S, dialect: Dialect) -> Self {
+        let store: Arc<S> = Arc::new(store);
+        Self { objects: store.clone(), pages: store, dialect }
+    }
 }
 
 impl std::fmt::Debug for Bucket {
     /// Leaves out the client, which holds credentials.
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}/{}", self.client, self.root)
+        write!(formatter, "{}/{}", self.client.objects, self.root)
     }
 }
 
-impl S3 {
-    pub fn open(bucket: &str, prefix: &str, options: &StoreOptions) -> Result<Self, String> {
-        let builder = client::configure(bucket, options, &|name| std::env::var(name).ok())?;
-        Self::new(builder.build().map_err(|error| error.to_string())?, prefix)
+impl Remote {
+    pub fn open(cloud: Cloud, bucket: &str, prefix: &str, options: &StoreOptions) -> Result<Self, String> {
+        let variables = |name: &str| std::env::var(name).ok();
+        Self::new(Client::open(cloud, bucket, options, &variables, std::convert::identity)?, prefix)
     }
 
-    pub fn new(client: AmazonS3, prefix: &str) -> Result<Self, String> {
+    pub fn new(client: Client, prefix: &str) -> Result<Self, String> {
         let root = Path::parse(prefix).map_err(|error| error.to_string())?;
         Ok(Self { runtime: Runtime::start()?, uplink: Arc::default(), bucket: Bucket { client, root } })
     }
@@ -73,14 +121,14 @@ impl S3 {
     }
 }
 
-impl Backend for S3 {
+impl Backend for Remote {
     fn put(&self, key: &str, parts: [Bytes; 2]) -> Answer<()> {
         let payload = PutPayload::from_iter(parts);
         let uplink = self.uplink.clone();
         self.run(key, |bucket, path| async move {
             let write = uplink.begin(payload.content_length());
             let limits = || (STALL + write.expected(), write_timeout(write.shared_bytes()));
-            first_answer(limits, || bucket.client.put(&path, payload.clone())).await?;
+            first_answer(limits, || bucket.client.objects.put_opts(&path, payload.clone(), Default::default())).await?;
             write.finish();
             Ok(())
         })
@@ -88,7 +136,7 @@ impl Backend for S3 {
 
     fn get(&self, key: &str, bytes_max: u64) -> Answer<Bytes> {
         self.run(key, |bucket, path| async move {
-            let object = first_answer(|| (STALL, READ_TIMEOUT), || bucket.client.get(&path)).await?;
+            let object = bucket.get(&path).await?;
             check_size(&object, bytes_max)?;
             let mut content = Vec::with_capacity(object.meta.size as usize);
             let mut body = object.into_stream();
@@ -116,20 +164,51 @@ impl Backend for S3 {
     }
 
     fn delete(&self, key: &str) -> Answer<()> {
-        self.run(key, |bucket, path| bucket.delete(path))
+        self.run(key, |bucket, path| async move {
+            bucket.clone().delete(path.clone()).await?;
+            bucket.remove_directories(parent(path.as_ref())).await;
+            Ok(())
+        })
     }
 
     fn delete_folder(&self, folder: &str) -> Answer<()> {
         self.run(folder, |bucket, path| async move {
             let mut objects = Vec::new();
             bucket.list(&path, |object| objects.push(object)).await?;
+            let mut directories: Vec<String> = objects.iter().map(|object| parent(&object.key).to_owned()).collect();
+            directories.dedup();
             let paths = stream::iter(objects).map(|object| path_below(&bucket.root, &object.key));
-            paths.try_for_each_concurrent(DELETES_MAX, |path| bucket.clone().delete(path)).await
+            paths.try_for_each_concurrent(DELETES_MAX, |path| bucket.clone().delete(path)).await?;
+            // An interrupted deletion may have left the directory. Unlike an object of that name, it cannot be read.
+            if directories.is_empty() && bucket.is_azure() && bucket.lacks(&path).await {
+                bucket.remove_directories(path.as_ref()).await;
+            }
+            for directory in directories {
+                bucket.remove_directories(&join(bucket.root.as_ref(), &directory)).await;
+            }
+            Ok(())
         })
     }
 }
 
+/// Returns the folder of a key, which is empty at the top.
+fn parent(key: &str) -> &str {
+    key.rsplit_once('/').map_or("", |(folder, _)| folder)
+}
+
 impl Bucket {
+    fn is_azure(&self) -> bool {
+        matches!(self.client.dialect, Dialect::Azure(_))
+    }
+
+    async fn get(&self, path: &Path) -> io::Result<GetResult> {
+        first_answer(|| (STALL, READ_TIMEOUT), || self.client.objects.get_opts(path, Default::default())).await
+    }
+
+    async fn lacks(&self, path: &Path) -> bool {
+        self.get(path).await.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+    }
+
     async fn list(&self, folder: &Path, mut each: impl FnMut(Object)) -> io::Result<()> {
         let take = |page: ListResult| {
             // Consoles create an empty object for a folder, whose key the crate shows without its last slash.
@@ -147,16 +226,18 @@ impl Bucket {
         mut take: impl FnMut(ListResult),
     ) -> io::Result<()> {
         let prefix = (!folder.as_ref().is_empty()).then(|| format!("{folder}/"));
-        let mut options = PaginatedListOptions { delimiter: delimiter.map(Into::into), ..Default::default() };
+        let max_keys = self.is_azure().then_some(PAGE_ENTRIES);
+        let resumes_by_key = delimiter.is_none() && matches!(self.client.dialect, Dialect::S3);
+        let mut options = PaginatedListOptions { delimiter: delimiter.map(Into::into), max_keys, ..Default::default() };
         loop {
-            let send = || self.client.list_paginated(prefix.as_deref(), options.clone());
+            let send = || self.client.pages.list_paginated(prefix.as_deref(), options.clone());
             let page = first_answer(|| (STALL * 3, TIMEOUT), send).await?;
             let last = page.result.objects.last().map(|object| object.location.to_string());
             take(page.result);
             let Some(token) = page.page_token.filter(|token| !token.is_empty()) else { return Ok(()) };
             // SeaweedFS 4.09 gives a wrong token for a page that ends in a subfolder, and the listing would end there
             // without an error. So the next page starts after the last key where there is one.
-            if delimiter.is_none() && last.is_some() && last != options.offset {
+            if resumes_by_key && last.is_some() && last != options.offset {
                 (options.offset, options.page_token) = (last, None);
             } else if options.page_token.replace(token.clone()) == Some(token) {
                 return Err(io::Error::other("the server repeats a page of the listing"));
@@ -165,10 +246,31 @@ impl Bucket {
     }
 
     async fn delete(self, path: Path) -> io::Result<()> {
-        match first_answer(|| (STALL, TIMEOUT), || self.client.delete(&path)).await {
+        match first_answer(|| (STALL, TIMEOUT), || self.send_delete(&path)).await {
             // AWS answers 204 for a missing object, and some other servers 404.
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             answer => answer,
+        }
+    }
+
+    fn send_delete<'a>(&'a self, path: &'a Path) -> BoxFuture<'a, object_store::Result<()>> {
+        match &self.client.dialect {
+            Dialect::Azure(container) => container.delete(path).boxed(),
+            Dialect::S3 | Dialect::Google => self.client.objects.delete(path).boxed(),
+        }
+    }
+
+    /// Removes a directory of Azure's hierarchical namespace if it is empty, and then its parents below the root.
+    ///
+    /// They outlast their blobs, and would lengthen every listing. The server refuses to delete one that has entries,
+    /// and a flat namespace has none, so the first error ends this. No key is both an object and a folder.
+    async fn remove_directories(&self, mut directory: &str) {
+        while self.is_azure() && directory.len() > self.root.as_ref().len() {
+            let Ok(path) = Path::parse(directory) else { return };
+            if first_answer(|| (STALL, TIMEOUT), || self.send_delete(&path)).await.is_err() {
+                return;
+            }
+            directory = parent(directory);
         }
     }
 }
@@ -208,7 +310,8 @@ fn explain(error: object_store::Error) -> io::Error {
     }
     let (text, cause) = (error.to_string(), cause.to_string());
     let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-    let is_missing = matches!(error, object_store::Error::NotFound { .. }) && element("Code") != Some("NoSuchBucket");
+    let lacks_store = element("Code").is_some_and(|code| NO_STORE_CODES.contains(&code));
+    let is_missing = matches!(error, object_store::Error::NotFound { .. }) && !lacks_store;
     let message = match (element("Code"), element("Message")) {
         (Some(code), Some(message)) => format!("{code}: {message}"),
         (Some(code), None) => code.to_owned(),
