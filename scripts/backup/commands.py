@@ -1,10 +1,12 @@
 """The commands that the backup's checks share."""
 
 import json
+import os
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness import Case, Cluster, Failure, run, tools, until
+from harness import ROOT, Case, Cluster, Failure, run, tools, until
 
 
 def client_program() -> Path:
@@ -13,6 +15,17 @@ def client_program() -> Path:
 
 def client(*words: object) -> str:
     return run(client_program(), *words)
+
+
+def unit_tests(words: str, **variables: str) -> int:
+    """Runs the unit tests that the words select, one at a time, and returns their number."""
+    built = os.environ.get("KATOMIC_UNIT_TESTS")
+    tests = [built] if built else ["cargo", "test", "--locked", "--lib", "--"]
+    output = run(*tests, *words.split(), "--test-threads=1", cwd=ROOT, env=os.environ | variables, seconds=3600)
+    passed = re.search(r"test result: ok. ([1-9]\d*)", output)
+    if not passed:
+        raise Failure(f"no unit test matches {words}")
+    return int(passed[1])
 
 
 def create_topic(nodes: Cluster, name: str, partitions: int, *settings: str) -> None:

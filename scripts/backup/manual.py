@@ -1,4 +1,4 @@
-"""Runs the S3 commands of docs/backup.md. compat-tests/rust/wire/docs/store.rs runs those with a folder."""
+"""Runs the buckets' commands of docs/backup.md. compat-tests/rust/wire/docs/store.rs runs those with a folder."""
 
 import re
 import shlex
@@ -9,26 +9,27 @@ from harness import Case, Failure, Node, run, until
 from harness.store import Store
 
 PAGE = Path(__file__).parents[2] / "docs/backup.md"
-SECTION = "## The store\n"
 
 
-def commands(store: Store) -> list[list[str]]:
-    """Returns the arguments of the section's commands, for this store."""
-    section = PAGE.read_text().partition(SECTION)[2].partition("\n## ")[0].replace("\\\n", "")
+def commands(store: Store, heading: str) -> list[list[str]]:
+    """Returns the arguments of a section's commands, for this store."""
+    section = PAGE.read_text().partition(f"### {heading}\n")[2].partition("\n#")[0].replace("\\\n", "")
     found = []
     for line in re.findall(r"^    (.*)", section, re.MULTILINE):
-        line = line.replace("s3://my-bucket/katomic", store.url("manual")).replace(
-            "https://s3.example.com", store.endpoint
-        )
-        # Without an endpoint, it would go to AWS.
-        if not line.startswith("katomic ") or store.endpoint not in line:
+        line = re.sub("://my-(bucket|container)/katomic", f"://{store.bucket}/manual", line)
+        line = line.replace("https://s3.example.com", store.endpoint)
+        # Without an endpoint, it would go to the cloud.
+        if "endpoint" not in line:
+            line += f" --{'set katomic.store.' if ' serve ' in line else ''}endpoint={store.endpoint}"
+        is_keyless = re.search("credentials.source.(?!environment)", line)
+        if not line.startswith("katomic ") or store.endpoint not in line or is_keyless:
             raise Failure(f"this command of {PAGE.name} cannot be run against the test's store: {line}")
         found.append(shlex.split(line)[1:])
     return found
 
 
-def check(case: Case, store: Store) -> None:
-    serve, *others = commands(store)
+def check(case: Case, store: Store, heading: str) -> None:
+    serve, *others = commands(store, heading)
     node, restored = Node(case), Node(case, node_id=0)
     restored.directory = case.home / "restored"
     node.launch([*serve, *node.arguments()]).ready()

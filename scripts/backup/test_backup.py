@@ -1,13 +1,13 @@
 """Checks and measures the backup and tiered storage against SeaweedFS. Wrong data fails; a missed speed does not."""
 
 import os
-import re
 
 import disaster
 import latency
 import manual
 import tiered
-from harness import ROOT, run, say
+from commands import unit_tests
+from harness import ROOT, say
 from harness.plugin import stage
 from harness.store import Store
 from pytest import fixture, mark
@@ -30,10 +30,14 @@ def store(case):
 @mark.extended
 def test_the_stores_unit_tests_and_the_manuals_commands_work_with_s3(case, store):
     # When one test cancels a GET, SeaweedFS 4.09 can fail the PUTs of another with InvalidRequest.
-    line = "cargo test --locked --lib store::tests::s3 -- --ignored --test-threads=1"
-    output = run(*line.split(), cwd=ROOT, env=os.environ | {"KATOMIC_TEST_S3_ENDPOINT": store.endpoint}, seconds=3600)
-    assert re.search("test result: ok. [1-9]", output)
-    manual.check(case, store)
+    unit_tests("store::tests::s3 --ignored", KATOMIC_TEST_S3_ENDPOINT=store.endpoint)
+    manual.check(case, store, "S3")
+
+
+@mark.stage("backup")
+@mark.extended
+def test_the_manuals_commands_for_google_work_with_an_s3_server_in_its_place(case, store):
+    manual.check(case, store, "Google Cloud Storage")
 
 
 @mark.parametrize("lost_seconds_max", DISASTERS)
