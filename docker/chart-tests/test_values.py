@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import tempfile
 import tomllib
 from pathlib import Path
@@ -21,6 +22,10 @@ TLS, AUTH = "tls.enabled=true,tls.existingSecret=tls", "auth.enabled=true,auth.e
 EXTERNAL = "external.enabled=true,external.allowAnonymous=true"
 S3 = f"store.url=s3://bucket,store.endpoint=https://{HOST}:1"
 BUCKET = f"{S3},store.existingSecret=s3"
+CLOUD, KEYS = "storage.tiered.config.cloud_storage", "storage.tiered.credentialsSecretRef"
+AZURE = f"{CLOUD}_azure_container=box,{CLOUD}_azure_storage_account=shop,{CLOUD}_api_endpoint={HOST}:1"
+SECRET_KEY = f"{KEYS}.secretKey.name=s3,{KEYS}.secretKey.key=AWS_SECRET_ACCESS_KEY"
+BOTH_KEYS = f"{SECRET_KEY},{KEYS}.accessKey.name=s3,{KEYS}.accessKey.key=AWS_ACCESS_KEY_ID"
 MUTUAL = f"{TLS},tls.requireClientCertificate=true"
 
 
@@ -39,6 +44,7 @@ def api(tmp_path_factory):
         api.secret("other-key", files | {"tls.key": (case.home / "api.key").read_text()})
         api.secret("admin", {"password": "secret", "empty": ""})
         api.secret("s3", {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "key"})
+        api.secret("katomic-azure", {"AZURE_STORAGE_ACCOUNT": "shop", "AZURE_STORAGE_KEY": "a2V5", "key": "a2V5"})
         yield api
 
 
@@ -120,6 +126,14 @@ WORKING = {
     f"{EXTERNAL},external.addresses={{[::1]}},external.type=NodePort": {ADVERTISED: f"{INSIDE},external://[::1]:31093"},
     "racks.enabled=true,storage.storageClass=-,resources=null,settings=null": {"rack": "b"},
     f"{BUCKET},backup.enabled=true,backup.retention=-1,restore.enabled=true": {"katomic.backup.retention.ms": "-1"},
+    f"{BUCKET},store.url=gs://bucket/a": {"katomic.store.url": "gs://bucket/a"},
+    f"{S3},store.url=az://box,store.existingSecret=katomic-azure": {"katomic.store.url": "az://box"},
+    f"{CLOUD}_bucket=b,{CLOUD}_api_endpoint={HOST}:1,{CLOUD}_credentials_source=config_file,{BOTH_KEYS}": {
+        "katomic.store.url": "s3://b"
+    },
+    f"{CLOUD}_enabled=false,{CLOUD}_bucket=,{CLOUD}_credentials_source=config_file,{CLOUD}_cache_size=5Gi": {
+        "katomic.store.cache.bytes": str(5 << 30)
+    },
     "store.existingClaim=shared,settings.remote.log.storage.system.enable=true,replicas=1": {
         "remote.log.storage.system.enable": "true"
     },
@@ -130,6 +144,42 @@ WORKING = {
 def test_values_take_effect(api, binary, values):
     found = in_effect(check(api, binary, admitted(api, template(values))))
     assert {name: found.get(name) for name in WORKING[values]} == WORKING[values]
+
+
+@mark.parametrize("version", HELMS)
+def test_the_manuals_values_for_azure_reach_the_nodes_and_the_restore(api, binary, version):
+    file = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.S)[1]
+    server = f"{CLOUD}_api_endpoint={HOST}/a,{CLOUD}_api_endpoint_port=1,{CLOUD}_disable_tls=true,{CLOUD}_region=b"
+    objects = admitted(api, template(f"{server},restore.enabled=true", file, version=version))
+    found = in_effect(check(api, binary, objects))
+    assert (found["katomic.store.url"], found["remote.log.storage.system.enable"]) == ("az://my-container", "true")
+    (restore,) = objects["Job"]["spec"]["template"]["spec"]["containers"]
+    assert variables_of(api, {}, restore) == {"AZURE_STORAGE_KEY": "a2V5"}
+    assert restore["args"][2:] == [
+        "--azure-storage-account=myaccount",
+        "--credentials-source=environment",
+        f"--endpoint=http://{HOST}:1/a",
+        "--from=az://my-container",
+    ]
+
+
+IDENTITIES = {
+    "gcp_instance_metadata": f"{CLOUD}_bucket=b",
+    "azure_vm_instance_metadata": f"{AZURE},{CLOUD}_azure_managed_identity_id=id",
+    "azure_aks_oidc_federation": AZURE,
+}
+
+
+@mark.parametrize("source", IDENTITIES)
+def test_the_nodes_and_the_restore_get_the_same_identity(api, source):
+    """Nothing is run with these values, because they name a cloud's token service."""
+    objects = admitted(api, template(f"{IDENTITIES[source]},{CLOUD}_credentials_source={source},restore.enabled=true"))
+    for kind, start, dot in ("StatefulSet", "--set=katomic.store.", "."), ("Job", "--", "-"):
+        pod = objects[kind]["spec"]["template"]
+        flags = pod["spec"]["containers"][0]["args"]
+        assert f"{start}credentials{dot}source={source}" in flags
+        assert (start + "azure.managed.identity.id=id".replace(".", dot) in flags) == ("_vm_" in source)
+        assert (pod["metadata"]["labels"].get("azure.workload.identity/use") == "true") == ("_aks_" in source)
 
 
 TYPED = r"""
@@ -265,6 +315,14 @@ REFUSED = {
     f"{BUCKET},backup.enabled=true,backup.retention=0": "turns the backup off",
     f"{BUCKET},store.existingClaim=a": "only one of",
     "store.url=s3://bucket": "either store.existingSecret or",
+    AZURE: "credentialsSecretRef and config",
+    f"{AZURE},{SECRET_KEY},store.credentialsSource=azure_aks_oidc_federation": "needs either",
+    f"{AZURE},{CLOUD}_azure_shared_key=a2V5": "would show in the pods' arguments",
+    f"{AZURE},{BOTH_KEYS}": "Azure has no accessKey",
+    f"{AZURE},{SECRET_KEY},store.endpoint=a": "only one of store.endpoint",
+    f"{BUCKET},{BOTH_KEYS}": "only one of store.existingSecret",
+    f"{CLOUD}_azure_storage_account=shop": "a bucket or container",
+    "storage.tiered.mountType=hostPath": "mountType",
     "store.region=a": "need store.url",
     "racks.enabled=true,racks.topologyKey=rack": "racks.podLabel",
     "podLabels: {app.kubernetes.io/name: a}": "selects the pods",

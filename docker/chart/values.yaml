@@ -16,6 +16,12 @@ storage:
   size: 50Gi
   # Empty is the default class, and "-" none.
   storageClass: ""
+  # The store as in Redpanda's chart, in place of `store` or beside it. These can change later.
+  tiered:
+    # Properties such as cloud_storage_enabled or cloud_storage_azure_container, except the keys.
+    config: {}
+    # accessKey and secretKey, each as {name: SECRET, key: KEY}. Azure's shared key is secretKey.
+    credentialsSecretRef: {}
 
 # Any of docs/settings.md and docs/security-settings.md, such as `log.retention.ms: 30d`.
 # Give secret ones as the variable KATOMIC_SET in extraEnv.
@@ -73,13 +79,14 @@ racks:
 
 # For the backup and tiered storage: a bucket, or a claim that all pods can mount.
 store:
-  # s3://BUCKET/PREFIX
+  # s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX
   url: ""
   endpoint: ""
   region: ""
-  # With AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # With AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, also for Google; or AZURE_STORAGE_ACCOUNT and AZURE_STORAGE_KEY.
   existingSecret: ""
-  # In place of that Secret: sts or container with serviceAccountName, aws_instance_metadata, or environment.
+  # In place of that Secret: sts, container, gcp_instance_metadata or azure_aks_oidc_federation with serviceAccountName;
+  # aws_instance_metadata, azure_vm_instance_metadata, or environment.
   credentialsSource: ""
   # In place of all the above. It is mounted at /mnt/store.
   existingClaim: ""

@@ -79,16 +79,35 @@
 {{- end }}
 
 {{- define "katomic.checkStore" }}
+  {{- $store := include "katomic.store" . | fromYaml }}
+  {{- $config := include "katomic.tiered" . | fromYaml }}
+  {{- $keys := (.Values.storage.tiered).credentialsSecretRef }}
+  {{- range $name, $_ := pick $config "cloud_storage_access_key" "cloud_storage_secret_key" "cloud_storage_azure_shared_key" }}
+    {{ $name }} would show in the pods' arguments: use storage.tiered.credentialsSecretRef
+  {{- end }}
+  {{- range $value, $property := dict "endpoint" "api_endpoint" "region" "region" "credentialsSource" "credentials_source" }}
+    {{- if and (get $.Values.store $value) (get $config (print "cloud_storage_" $property)) }}
+      give only one of store.{{ $value }} and cloud_storage_{{ $property }}
+    {{- end }}
+  {{- end }}
   {{- with .Values.store }}
-    {{- if and (or $.Values.backup.enabled $.Values.restore.enabled) (not (or .url .existingClaim)) }}
+    {{- $isBucket := contains "://" (get $store "url") }}
+    {{- $needsKeys := eq (get $store "credentials.source") "environment" }}
+    {{- $mayUseExtraEnv := has "environment" (list .credentialsSource $config.cloud_storage_credentials_source) }}
+    {{- if and (or $.Values.backup.enabled $.Values.restore.enabled) (not $store.url) }}
       a backup or a restore needs store.url or store.existingClaim
     {{- end }}
-    {{- if and .url .existingClaim }}
+    {{- if and $isBucket .existingClaim }}
       give only one of store.url and store.existingClaim
-    {{- else if and (not .url) (or .endpoint .region .existingSecret .credentialsSource) }}
-      the store's endpoint, region and credentials need store.url
-    {{- else if and .url (eq (empty .existingSecret) (empty .credentialsSource)) (ne (toString .credentialsSource) "environment") }}
-      store.url needs either store.existingSecret or store.credentialsSource
+    {{- else if and .existingSecret $keys }}
+      give only one of store.existingSecret and storage.tiered.credentialsSecretRef
+    {{- else if and (not $isBucket) (or (omit $store "url") .existingSecret $keys) }}
+      the store's endpoint, region and credentials need store.url, or a bucket or container in storage.tiered.config
+    {{- else if and $isBucket (eq (empty (or .existingSecret $keys)) $needsKeys) (not $mayUseExtraEnv) }}
+      the store needs either store.existingSecret or store.credentialsSource.
+      {{- " " }}In storage.tiered, they are credentialsSecretRef and config.cloud_storage_credentials_source
+    {{- else if and ($keys).accessKey (hasPrefix "az:" (get $store "url")) }}
+      Azure has no accessKey: its shared key is credentialsSecretRef.secretKey
     {{- end }}
   {{- end }}
   {{- if and .Values.backup.enabled (regexMatch "^0+ *[a-zA-Z]*$" (toString .Values.backup.retention)) }}

@@ -27,6 +27,11 @@ katomic.admin.require.auth: "true"
 {{- range $name, $value := include "katomic.store" . | fromYaml }}
 katomic.store.{{ $name }}: {{ quote $value }}
 {{- end }}
+{{- range $name, $value := include "katomic.tiered" . | fromYaml }}
+{{- if not (hasKey (include "katomic.tieredNames" $ | fromYaml) $name) }}
+{{ $name }}: {{ quote $value }}
+{{- end }}
+{{- end }}
 {{- if .Values.backup.enabled }}
 katomic.backup.retention.ms: {{ include "katomic.text" .Values.backup.retention | quote }}
 {{- end }}
@@ -63,24 +68,6 @@ replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
 
 {{- define "katomic.httpListeners" -}}
   {{- list (and .Values.schemaRegistry.enabled "schema-registry") (and .Values.httpProxy.enabled "http-proxy") | compact | toYaml }}
-{{- end }}
-
-{{/* The store's settings, without their prefix. */}}
-{{- define "katomic.store" -}}
-{{- with .Values.store }}
-{{- if .existingClaim }}
-url: /mnt/store
-{{- else if .url }}
-url: {{ quote .url }}
-credentials.source: {{ .credentialsSource | default "environment" }}
-{{- end }}
-{{- with .endpoint }}
-endpoint: {{ quote . }}
-{{- end }}
-{{- with .region }}
-region: {{ quote . }}
-{{- end }}
-{{- end }}
 {{- end }}
 
 {{/* The flags of `serve` and `config check`. The admin address is one, because commands in the pod use its variable. */}}
@@ -125,6 +112,7 @@ region: {{ quote . }}
 {{- /* A consumer instance lives on one node, so its address must not be the Service's. */}}
 - {name: KATOMIC_ADVERTISE_PANDAPROXY_ADDR, value: "$(POD_HOST):{{ .Values.httpProxy.port }}"}
 {{- end }}
+{{- include "katomic.storeVariables" . }}
 {{- if .Values.racks.enabled }}
 - name: KATOMIC_RACK
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ .Values.racks.podLabel | default .Values.racks.topologyKey }}']"}}

@@ -22,7 +22,7 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels: {{- include "katomic.texts" .Values.podLabels | nindent 8 }}
+      labels: {{- include "katomic.podLabels" . | nindent 8 }}
       annotations: {{- include "katomic.texts" .Values.podAnnotations | nindent 8 }}
     spec:
       {{- include "katomic.pod" . | nindent 6 }}
@@ -33,14 +33,13 @@ spec:
           args:
             - restore
             - --data-dir=/var/lib/katomic
-            {{- range $setting, $value := include "katomic.store" . | fromYaml }}
-            - {{ include "katomic.literal" (printf "--%s=%s" ($setting | replace "url" "from" | replace "." "-") $value) }}
-            {{- end }}
+            {{- include "katomic.storeFlags" . | trim | nindent 12 }}
             {{- range .Values.restore.flags }}
             - {{ include "katomic.literal" . }}
             {{- end }}
           {{- include "katomic.container" . | nindent 10 }}
           env:
+            {{- include "katomic.storeVariables" . | trim | nindent 12 }}
             {{- range .Values.extraEnv }}
             - {{ include "katomic.variable" . }}
             {{- end }}

@@ -24,7 +24,7 @@ spec:
     matchLabels: { {{- $selector -}} }
   template:
     metadata:
-      labels: {{- include "katomic.texts" (.Values.podLabels | default dict | merge (fromYaml $selector)) | nindent 8 }}
+      labels: {{- include "katomic.texts" (include "katomic.podLabels" . | fromYaml | merge (fromYaml $selector)) | nindent 8 }}
       annotations: {{- include "katomic.texts" (.Values.podAnnotations | default dict | mergeOverwrite $annotations) | nindent 8 }}
     spec:
       {{- include "katomic.pod" . | nindent 6 }}
