@@ -27,6 +27,7 @@
 mod auth;
 pub mod cluster;
 mod deploy;
+mod group_lag;
 pub mod groups;
 pub mod health;
 mod limits;

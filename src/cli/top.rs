@@ -53,6 +53,7 @@ fn figures(before: &Sums, now: &Sums, seconds: f64) -> Value {
     // A restart resets the counters, which must not give a negative rate.
     let rate = |name: &str| (value(now, name) - value(before, name)).max(0.0) / seconds;
     let syncs = rate("katomic_raft_fsync_latency_seconds_count");
+    let group_lag = value(now, "redpanda_kafka_consumer_group_lag_sum") + value(now, "katomic_group_unstarted_records");
     json!({
         "produced_records_per_s": rate("redpanda_kafka_records_produced_total"),
         "produced_bytes_per_s": rate("redpanda_kafka_request_bytes_total produce"),
@@ -62,7 +63,7 @@ fn figures(before: &Sums, now: &Sums, seconds: f64) -> Value {
         "commits_per_s": rate("katomic_txn_total committed"),
         "aborts_per_s": rate("katomic_txn_total aborted"),
         "open_transactions": value(now, "katomic_txn_open") as u64,
-        "group_lag": value(now, "redpanda_kafka_consumer_group_lag_sum") as u64,
+        "group_lag": group_lag as u64,
         "share_lag": value(now, "katomic_share_lag") as u64,
         "syncs_per_s": syncs,
         "sync_ms": if syncs > 0.0 { 1000.0 * rate("katomic_raft_fsync_latency_seconds_sum") / syncs } else { 0.0 },

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::family::{self, Family, escaped};
+use crate::admin::group_lag::{Lags, lag};
 use crate::admin::live_groups::ranked;
 use crate::leader::GroupCounts;
 use crate::state::Machine;
 use crate::types::trees::CollectTree;
-use crate::types::{Offset, TopicPartition};
 
 /// The limit on series by group, topic and partition. Further groups have only their totals.
 pub(super) const SERIES_MAX: usize = 10_000;
@@ -37,12 +37,6 @@ impl<'a> Reported<'a> {
         let machine = Machine { group_offsets, ..machine.clone() };
         Self { machine, detailed, omitted: omitted.len(), room: limit - groups.len() }
     }
-}
-
-/// Returns the number of records after a committed offset, or `None` if the partition does not exist. A client
-/// can commit any number, so a negative one counts as 0.
-pub(in crate::admin) fn lag(machine: &Machine, of: TopicPartition, committed: Offset) -> Option<i64> {
-    Some((machine.topics().partition(of)?.next_offset.0 - machine.position(of, committed.max(Offset(0))).0).max(0))
 }
 
 /// Renders the group metrics.
@@ -80,13 +74,20 @@ pub(super) fn page(reported: &Reported<'_>, counts: &[GroupCounts]) -> String {
         Family::gauge("redpanda_kafka_consumer_group_lag_sum", "Consumer lag of a group, summed over its partitions");
     let mut lag_max =
         Family::gauge("redpanda_kafka_consumer_group_lag_max", "Consumer lag of a group in its most lagging partition");
+    // It is kept apart, because it would raise false alerts for a group that starts at `latest`.
+    let mut unstarted = Family::gauge(
+        "katomic_group_unstarted_records",
+        "Further lag of a group, in the partitions where it has no committed offset",
+    );
+    let mut lags = Lags::new(machine);
     for (group, state) in machine.group_offsets().iter() {
+        let whole = lags.of_group(group);
         let (detailed, group) = (reported.detailed.contains(group), escaped(group));
         let mut committed_in = BTreeSet::new();
-        let (mut sum, mut max) = (0, 0);
+        let (mut sum, mut max) = (0_i64, 0_i64);
         for (of, offset) in &state.offsets {
             let Some(topic) = machine.topics().get(of.topic) else { continue };
-            let Some(lag) = lag(machine, *of, offset.offset) else { continue };
+            let Some(lag) = lag(machine, *of, Some(offset.offset)) else { continue };
             committed_in.insert(of.topic);
             sum += lag;
             max = lag.max(max);
@@ -102,15 +103,16 @@ pub(super) fn page(reported: &Reported<'_>, counts: &[GroupCounts]) -> String {
         topics.add(&labels, committed_in.len() as f64);
         lag_sum.add(&labels, sum as f64);
         lag_max.add(&labels, max as f64);
+        unstarted.add(&format!("group=\"{group}\""), (whole - sum) as f64);
     }
-    family::page(&[consumers, rebalances, committed, behind, topics, lag_sum, lag_max, omitted])
+    family::page(&[consumers, rebalances, committed, behind, topics, lag_sum, lag_max, unstarted, omitted])
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::state::command::{Command, Entry, GroupOffsets, NewTopic, OffsetWrite};
-    use crate::types::{LogIndex, Term, TopicId};
+    use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
 
     /// The groups commit one after the other.
     fn scrape(groups: &[&str], groups_max: usize, series_max: usize) -> String {

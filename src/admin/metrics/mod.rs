@@ -13,7 +13,6 @@ mod retention;
 mod sessions;
 mod storage;
 
-pub(super) use groups::lag;
 pub(super) use queues::share_lag;
 pub(super) use storage::bytes_by_topic;
 

@@ -15,7 +15,7 @@ use super::names::short;
 use super::{Named, Params, Reply, list, params, read_blocking, share_group};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
-use crate::admin::metrics::lag;
+use crate::admin::group_lag::{lag, partitions_of, topics_of};
 use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
@@ -68,12 +68,12 @@ fn describe(machine: &Machine, id: &str, skip: usize) -> Value {
             "client_id": short(&member.client_id), "host": short(&member.host), "partitions": partitions,
         })
     });
-    let offsets = machine.group_offsets().group(id).into_iter().flat_map(|state| state.offsets.keys());
-    let partitions: BTreeSet<TopicPartition> = offsets.chain(owners.keys()).copied().collect_tree();
+    let read = topics_of(machine, id).into_iter().flat_map(partitions_of);
+    let partitions: BTreeSet<TopicPartition> = read.chain(owners.keys().copied()).collect_tree();
     let row = |of: TopicPartition| {
         let (topic, end) = (&machine.topics().get(of.topic)?.name, machine.topics().partition(of)?.next_offset);
         let committed = machine.group_offsets().get(id, of);
-        Some((committed.and_then(|committed| lag(machine, of, committed.offset)), topic, of, end, committed))
+        Some((lag(machine, of, committed.map(|it| it.offset)), topic, of, end, committed))
     };
     let mut rows: Vec<_> = partitions.into_iter().filter_map(row).collect();
     rows.sort_by_key(|(lag, topic, of, ..)| (Reverse(*lag), *topic, of.partition));

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use super::names::{Search, short};
 use super::{Params, Reply, Schemas, list, params, read_blocking, share_group, subjects};
 use crate::admin::cluster::starting;
-use crate::admin::metrics::{bytes_by_topic, lag, share_lag};
+use crate::admin::group_lag::Lags;
+use crate::admin::metrics::{bytes_by_topic, share_lag};
 use crate::admin::{AdminState, Modules};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Log;
@@ -111,9 +112,10 @@ fn groups(
     selection: &Selection,
 ) -> Value {
     let mut lags: BTreeMap<&str, i64> = members.into_iter().flatten().map(|(group, _)| (&**group, 0)).collect_tree();
-    for (group, state) in machine.group_offsets().iter() {
-        let lag = state.offsets.iter().filter_map(|(of, committed)| lag(machine, *of, committed.offset));
-        *lags.entry(group).or_default() += lag.sum::<i64>();
+    lags.extend(machine.group_offsets().iter().map(|(group, _)| (group, 0)));
+    let mut sums = Lags::new(machine);
+    for (group, lag) in &mut lags {
+        *lag = sums.of_group(group);
     }
     lags.extend(machine.share_groups().iter().map(|(id, group)| (&**id, share_lag(machine, group) as i64)));
     let mut rows: Vec<_> = lags.into_iter().filter(|(group, _)| selection.search.matches(group)).collect();

@@ -1,4 +1,4 @@
-//! One topic: its partitions, its settings, and the groups that have committed offsets or queues in it.
+//! One topic: its partitions, its settings, and the groups that read it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::names::short;
 use super::{Named, Params, Reply, list, params, read_blocking};
 use crate::admin::cluster::refused;
-use crate::admin::metrics::lag;
+use crate::admin::group_lag::{Lags, topics_of};
 use crate::admin::{AdminState, Modules};
 use crate::leader::RetentionLimits;
 use crate::state::Machine;
@@ -77,11 +77,12 @@ fn settings(topic: &Topic, retention: RetentionLimits) -> Value {
 /// Lists the topic's groups, by their lag in it.
 fn groups(machine: &Machine, topic: &Topic) -> Value {
     let at = |partition| TopicPartition { topic: topic.id, partition };
-    let lags = machine.group_offsets().iter().filter_map(|(group, state)| {
-        let offsets = state.offsets.range(at(0)..=at(PartitionId::MAX));
-        let lags = offsets.filter_map(|(of, committed)| lag(machine, *of, committed.offset));
-        Some((group, lags.reduce(|sum, lag| sum + lag)?))
-    });
+    let offsets = machine.group_offsets();
+    let without_offsets = machine.groups().iter().map(|(id, _)| &**id).filter(|id| offsets.group(id).is_none());
+    let ids = offsets.iter().map(|(id, _)| id).chain(without_offsets);
+    let mut sums = Lags::new(machine);
+    let readers = ids.filter(|id| topics_of(machine, id).iter().any(|it| it.id == topic.id));
+    let lags = readers.map(|id| (id, sums.in_topic(id, topic)));
     let share_lags = machine.share_groups().iter().filter_map(|(id, group)| {
         let lags = group.queues.range(at(0)..=at(PartitionId::MAX)).map(|(of, queue)| machine.share_lag(*of, queue));
         Some((&**id, lags.reduce(|sum, lag| sum + lag)? as i64))

@@ -88,7 +88,7 @@ fn the_status_page_shows_members_and_partition_lag_for_both_group_protocols() {
     assert_eq!(columns(&seen["members"], &["member_id", "client_id", "partitions"]), json!([[member, "reader", 2]]));
     assert_eq!(
         columns(&seen["partitions"], &["partition", "committed_offset", "high_watermark", "lag", "member_id"]),
-        json!([[1, i64::MIN, 3, 3, null], [0, 1, 2, 1, member], [2, null, 0, null, member]])
+        json!([[1, i64::MIN, 3, 3, null], [0, 1, 2, 1, member], [2, null, 0, 0, member]])
     );
     assert!(seen["lag"] == 4 && !seen.to_string().contains("private note"), "{seen}");
 
@@ -96,7 +96,7 @@ fn the_status_page_shows_members_and_partition_lag_for_both_group_protocols() {
     let beat = beat.with_rebalance_timeout_ms(30_000).with_subscribed_topic_names(Some(vec![topic.clone()]));
     assert_eq!(client.ask(&beat.with_topic_partitions(Some(Vec::new())), 1).expect("an answer").error_code, 0);
     let seen = group_of(&broker, "new");
-    assert_eq!(columns(&seen["partitions"], &["partition", "member_id"]), json!([[0, "m"], [1, "m"], [2, "m"]]));
+    assert_eq!(columns(&seen["partitions"], &["partition", "member_id"]), json!([[1, "m"], [0, "m"], [2, "m"]]));
     assert_eq!(seen["state"], "Stable");
 
     let connect = group_id("connect");

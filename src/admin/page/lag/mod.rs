@@ -24,11 +24,12 @@ use super::names::short;
 use super::{Params, Reply, group, params, read_blocking};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
+use crate::admin::group_lag::Lags;
 use crate::admin::live_groups::ranked;
 use crate::log::Log;
 use crate::state::Machine;
 use crate::state::security::Viewer;
-use reading::{Place, places, total};
+use reading::{Place, places, total, unstarted_places, whole_lag};
 use series::{INTERVAL_MS, Rates, Series};
 
 /// How many groups have samples.
@@ -115,9 +116,10 @@ impl History {
             ranked(machine).into_iter().enumerate().take_while(|(rank, group)| group.is_live(wall_ms) || *rank < room);
         let consumers = live.map(|(_, group)| group.id).filter(|id| shared.get(id).is_none());
         let mut ids: Vec<&str> = consumers.chain(shared.iter().map(|(id, _)| &**id)).collect();
+        let mut lags = Lags::new(machine);
         if ids.len() > GROUPS_MAX {
             ids.sort_by_cached_key(|id| {
-                let (lag, key) = (total(places(machine, id).iter().map(|it| it.lag)), blake3::hash(id.as_bytes()));
+                let (lag, key) = (whole_lag(&mut lags, id), blake3::hash(id.as_bytes()));
                 Reverse((lag, self.groups.lock().contains_key(&key)))
             });
         }
@@ -125,7 +127,7 @@ impl History {
         let mut before = std::mem::take(&mut *groups);
         for id in ids.into_iter().take(GROUPS_MAX) {
             let key = blake3::hash(id.as_bytes());
-            groups.entry(key).or_insert(before.remove(&key).unwrap_or_default()).add(now_ms, machine, id);
+            groups.entry(key).or_insert(before.remove(&key).unwrap_or_default()).add(now_ms, &mut lags, id);
         }
     }
 
@@ -137,7 +139,8 @@ impl History {
             Some(_) => ("forbidden", Vec::new(), None),
             None => ("none", Vec::new(), None),
         };
-        let all = places(machine, id);
+        let mut all = places(machine, id);
+        all.extend(unstarted_places(machine, id));
         let by_topic = all.chunk_by(|one, next| one.of.topic == next.of.topic);
         let mut readable: Vec<&Place<'_>> = by_topic.filter(|places| reads(places[0].topic)).flatten().collect();
         readable.sort_unstable_by_key(|it| (Reverse(it.lag), it.topic, it.of.partition));

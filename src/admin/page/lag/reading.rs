@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use crate::admin::metrics::lag;
+use crate::admin::group_lag::{Lags, lag, partitions_of, topics_of};
 use crate::state::Machine;
 use crate::state::command::queue::Epoch;
 use crate::types::TopicPartition;
@@ -33,7 +33,7 @@ impl Place<'_> {
     }
 }
 
-/// Returns the places of a group, ordered by topic id and partition.
+/// Returns the places where a group has an offset or a queue, ordered by topic id and partition.
 pub(super) fn places<'a>(machine: &'a Machine, id: &str) -> Vec<Place<'a>> {
     let place = |of: TopicPartition, offset: i64, lag: &dyn Fn() -> u64| {
         let topic = machine.topics().get(of.topic)?;
@@ -50,8 +50,31 @@ pub(super) fn places<'a>(machine: &'a Machine, id: &str) -> Vec<Place<'a>> {
             .collect();
     }
     let offsets = machine.group_offsets().group(id).into_iter().flat_map(|state| &state.offsets);
-    let behind = |of, offset| lag(machine, of, offset).map_or(0, i64::unsigned_abs);
+    let behind = |of, offset| lag(machine, of, Some(offset)).map_or(0, i64::unsigned_abs);
     offsets.filter_map(|(of, it)| place(*of, it.offset.0, &|| behind(*of, it.offset))).collect()
+}
+
+/// Returns the places of a consumer group in the other partitions of its topics. Samples keep none of them, because no
+/// budget bounds their number.
+pub(super) fn unstarted_places<'a>(machine: &'a Machine, id: &str) -> Vec<Place<'a>> {
+    let mut all = Vec::new();
+    for topic in topics_of(machine, id).into_iter().filter(|_| machine.share_groups().get(id).is_none()) {
+        let partitions = partitions_of(topic).zip(&topic.partitions);
+        for (of, partition) in partitions.filter(|(of, _)| machine.group_offsets().get(id, *of).is_none()) {
+            let (log_start, end) = (partition.log_start_offset.0, partition.next_offset.0);
+            let lag = lag(machine, of, None).map_or(0, i64::unsigned_abs);
+            all.push(Place { topic: &topic.name, of, lag, offset: log_start, log_start, end });
+        }
+    }
+    all
+}
+
+/// Returns the lag of a group of either kind.
+pub(super) fn whole_lag(lags: &mut Lags<'_>, id: &str) -> u64 {
+    match lags.machine.share_groups().get(id) {
+        Some(_) => total(places(lags.machine, id).iter().map(|place| place.lag)),
+        None => lags.of_group(id).unsigned_abs(),
+    }
 }
 
 pub(super) fn total(counts: impl IntoIterator<Item = u64>) -> u64 {

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::reading::{Progress, Reading, places, total};
-use crate::state::Machine;
+use super::reading::{Progress, Reading, places, total, whole_lag};
+use crate::admin::group_lag::{Lags, topics_of};
 
 pub(super) const INTERVAL_MS: u64 = 10_000;
 pub(super) const SAMPLES_MAX: usize = 360;
@@ -41,7 +41,8 @@ pub(super) struct Series {
 }
 
 impl Series {
-    pub fn add(&mut self, now_ms: u64, machine: &Machine, id: &str) {
+    pub fn add(&mut self, now_ms: u64, lags: &mut Lags<'_>, id: &str) {
+        let machine = lags.machine;
         let places = places(machine, id);
         let elapsed_ms = self.samples.back().map_or(0, |(at_ms, _)| now_ms - at_ms);
         // Right after a gap this node may still be behind, and would take its own catching up for traffic.
@@ -52,10 +53,11 @@ impl Series {
             None => self.steps.clear(),
         }
         self.reading = reading;
-        push(&mut self.samples, (now_ms, total(places.iter().map(|place| place.lag))), SAMPLES_MAX);
+        push(&mut self.samples, (now_ms, whole_lag(lags, id)), SAMPLES_MAX);
         for of_topic in places.chunk_by(|one, next| one.of.topic == next.of.topic) {
             self.topics.insert(of_topic[0].topic.to_owned(), now_ms);
         }
+        self.topics.extend(topics_of(machine, id).iter().map(|topic| (topic.name.clone(), now_ms)));
         self.forget(now_ms);
     }
 

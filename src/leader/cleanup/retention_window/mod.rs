@@ -233,7 +233,7 @@ pub fn each<'a>(
         for (of, committed) in positions.offsets() {
             let Some((topic, partition)) = only.partition(machine, of) else { continue };
             let kept = RetentionLimits::by(node, machine, topic);
-            let position = machine.position(of, committed);
+            let position = machine.position(of, first_unread(partition, committed));
             if is_at_risk(kept, partition, position) {
                 at_risk.push((of, group, committed));
                 if at_risk.len() == RETENTION_LOOK_OFFSETS_MAX {
@@ -246,6 +246,11 @@ pub fn each<'a>(
         }
     }
     visit_at_risk((machine, node), now_ms, &mut at_risk, facts_at, &mut visit);
+}
+
+/// A client can commit a negative offset, which consumers take for none.
+fn first_unread(partition: &Partition, committed: Offset) -> Offset {
+    if committed.0 < 0 { partition.log_start_offset } else { committed }
 }
 
 /// Computes and visits the windows of these offsets, then clears the list.
@@ -261,11 +266,11 @@ fn visit_at_risk<'a>(
         let of = same[0].0;
         let topic = machine.topics().get(of.topic).expect("it was just found");
         let partition = machine.topics().partition(of).expect("it was just found");
-        let offsets: Vec<Offset> = same.iter().map(|(_, _, committed)| *committed).collect();
+        let offsets: Vec<Offset> = same.iter().map(|(_, _, committed)| first_unread(partition, *committed)).collect();
         let kept = RetentionLimits::by(node, machine, topic);
         let (segments, times) = segments_of(kept, (topic, partition), (of, &offsets), now_ms, facts_at);
         for (at, (_, group, committed)) in same.iter().enumerate() {
-            let window = segments.window(*committed, times.get(at).copied().flatten());
+            let window = segments.window(offsets[at], times.get(at).copied().flatten());
             visit(found(group, topic, partition, (of.partition, Some(*committed)), window));
         }
     }
