@@ -26,8 +26,12 @@ pub struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
-    /// Shows all topics.
-    List,
+    /// Shows the topics.
+    List {
+        /// Includes the internal topic __consumer_offsets.
+        #[arg(long, short)]
+        internal: bool,
+    },
     /// Creates topics.
     Create {
         /// The topics.
@@ -111,8 +115,8 @@ struct ConfigsArgs {
 pub fn run(args: &TopicArgs) -> ExitCode {
     let (at, as_json) = (args.broker.bootstrap.as_str(), args.broker.json);
     let result = match &args.command {
-        TopicCommand::List => Client::connect(at)
-            .and_then(|mut client| list(&mut client))
+        TopicCommand::List { internal } => Client::connect(at)
+            .and_then(|mut client| list(&mut client, *internal))
             .map(|rows| Output::Rows(&["topic", "partitions", "replicas", "id"], rows)),
         TopicCommand::Create { names, partitions, replicas, config, if_not_exists } => {
             create_all(at, names, &NewTopic { partitions: *partitions, replicas: *replicas, config }, *if_not_exists)
@@ -129,7 +133,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
 }
 
 /// Returns a row for each topic, by name.
-pub(super) fn list(client: &mut Client) -> Result<Vec<Value>, String> {
+fn list(client: &mut Client, with_internal: bool) -> Result<Vec<Value>, String> {
     let metadata = client.metadata(None)?;
     let row = |topic: &kafka_protocol::messages::metadata_response::MetadataResponseTopic| {
         let replicas = topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len());
@@ -138,7 +142,7 @@ pub(super) fn list(client: &mut Client) -> Result<Vec<Value>, String> {
             "topic": name, "partitions": topic.partitions.len(), "replicas": replicas, "id": topic.topic_id.to_string(),
         })
     };
-    let mut rows: Vec<Value> = metadata.topics.iter().map(row).collect();
+    let mut rows: Vec<Value> = metadata.topics.iter().filter(|it| with_internal || !it.is_internal).map(row).collect();
     rows.sort_by(|one, other| one["topic"].as_str().cmp(&other["topic"].as_str()));
     Ok(rows)
 }

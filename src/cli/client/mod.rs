@@ -53,20 +53,25 @@ impl Client {
     /// # Errors
     /// If no leader can be reached within 30 seconds.
     pub fn leader(bootstrap: &str) -> Result<Self, String> {
+        Self::leader_within(bootstrap, LEADER_WITHIN)
+    }
+
+    /// Does the same with another time limit.
+    pub(super) fn leader_within(bootstrap: &str, within: Duration) -> Result<Self, String> {
         let (began, mut reported) = (Instant::now(), false);
         loop {
             let found = Self::connect(bootstrap).and_then(|mut client| {
                 let address = client.leader_address()?;
                 if address == client.address() { Ok(client) } else { Self::connect(&address) }
             });
-            if found.as_ref().err().is_none_or(|error| is_final(error)) || began.elapsed() > LEADER_WITHIN {
+            if found.as_ref().err().is_none_or(|error| is_final(error)) || began.elapsed() > within {
                 return found;
             }
             if let Err(error) = &found
                 && began.elapsed() > REPORT_AFTER
                 && !std::mem::replace(&mut reported, true)
             {
-                warn(&format!("{error}; asking again for {} s", LEADER_WITHIN.as_secs()));
+                warn(&format!("{error}; asking again for {} s", within.as_secs()));
             }
             std::thread::sleep(RETRY_AFTER);
         }

@@ -16,7 +16,7 @@ use super::{Client, Outcome, text, topic_name};
 /// How long the cluster may take for a change.
 const CHANGE_WITHIN_MS: i32 = 30_000;
 /// Kafka's `ConfigResource.Type`.
-const TOPIC: i8 = 2;
+pub(in crate::cli) const TOPIC: i8 = 2;
 pub(in crate::cli) const GROUP: i8 = 32;
 /// Kafka's `AlterConfigOp.OpType`.
 pub(in crate::cli) const SET: i8 = 0;
@@ -43,6 +43,16 @@ pub(in crate::cli) fn create_one(
     name: &str,
     new: &NewTopic<'_>,
 ) -> Result<(Outcome, i32), String> {
+    create_or_validate(client, name, new, false)
+}
+
+/// Does the same, or with `is_dry` only asks what the result would be.
+pub(in crate::cli) fn create_or_validate(
+    client: &mut Client,
+    name: &str,
+    new: &NewTopic<'_>,
+    is_dry: bool,
+) -> Result<(Outcome, i32), String> {
     let config = new
         .config
         .iter()
@@ -53,7 +63,7 @@ pub(in crate::cli) fn create_one(
         .with_replication_factor(new.replicas)
         .with_configs(config.collect());
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(CHANGE_WITHIN_MS);
-    let response = client.request(&request, 7)?;
+    let response = client.request(&request.with_validate_only(is_dry), 7)?;
     let created = response.topics.first().ok_or("the answer names no topic")?;
     Ok((Outcome::new(created.error_code, created.error_message.as_deref()), created.num_partitions))
 }
@@ -94,14 +104,15 @@ pub(in crate::cli) fn alter(
     name: &str,
     changes: &[(i8, &str, Option<&str>)],
 ) -> Result<Outcome, String> {
-    alter_resource(client, (TOPIC, name), changes)
+    alter_resource(client, (TOPIC, name), changes, false)
 }
 
-/// Does the same for a resource of any type.
+/// Does the same for a resource of any type. With `is_dry`, the changes are only validated.
 pub(in crate::cli) fn alter_resource(
     client: &mut Client,
     (kind, name): (i8, &str),
     changes: &[(i8, &str, Option<&str>)],
+    is_dry: bool,
 ) -> Result<Outcome, String> {
     let changes = changes.iter().map(|(operation, name, value)| {
         AlterableConfig::default().with_name(text(name)).with_config_operation(*operation).with_value(value.map(text))
@@ -110,7 +121,8 @@ pub(in crate::cli) fn alter_resource(
         .with_resource_type(kind)
         .with_resource_name(text(name))
         .with_configs(changes.collect());
-    let response = client.request(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]), 1)?;
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]).with_validate_only(is_dry);
+    let response = client.request(&request, 1)?;
     let result = response.responses.first().ok_or("the answer names no topic")?;
     Ok(Outcome::new(result.error_code, result.error_message.as_deref()))
 }

@@ -36,7 +36,7 @@ impl ConfigArgs {
             self.settings.iter().chain(&self.set).map(|(name, value)| (SET, name.as_str(), Some(value.as_str())));
         let (resource, changes) = ((GROUP, self.group.as_str()), resets.chain(sets).collect::<Vec<_>>());
         if !changes.is_empty() {
-            alter_resource(client, resource, &changes)?.check(&self.group)?;
+            alter_resource(client, resource, &changes, false)?.check(&self.group)?;
         }
         let rows = resource_settings(client, resource)?.into_iter().map(|it| {
             json!({ "name": it.name.as_str(), "value": it.value.as_deref(), "set_here": it.config_source == OF_GROUP })

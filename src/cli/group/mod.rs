@@ -1,26 +1,25 @@
 //! `katomic group`: lists, describes, configures and deletes groups, and resets their offsets.
 
 mod config;
+pub(super) mod members;
 pub(super) mod share;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest, GroupId,
-    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
+    DeleteGroupsRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest,
 };
-use kafka_protocol::protocol::Decodable;
 use serde_json::{Value, json};
 
 use super::Broker;
-use super::client::{Client, End, LATEST, Outcome, check, offsets, offsets_until, refusal, text, topic_name};
+use super::client::{Client, EARLIEST, End, LATEST, Outcome, check, offsets, offsets_until, refusal, text, topic_name};
 use super::output::{Output, distinct, end, summary, warn};
 use super::records::position::{Found, Position};
+use members::Members;
 
 /// Where to ask, and what.
 #[derive(Debug, Args)]
@@ -146,44 +145,6 @@ pub(super) fn seek(client: &mut Client, group: &str, offsets: &Committed) -> Res
     change(client, group, offsets)
 }
 
-/// The group's state, and the member assigned to each partition.
-pub(super) type Readers = (String, BTreeMap<(String, i32), String>);
-
-/// Fetches the state and assignments of a group, whichever protocol it uses.
-pub(super) fn readers(client: &mut Client, group: &str) -> Result<Readers, String> {
-    let newer = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(group))]);
-    let mut readers = BTreeMap::new();
-    if let Some(group) = client.request(&newer, 0)?.groups.into_iter().next().filter(|group| group.error_code == 0) {
-        for member in &group.members {
-            for topic in &member.assignment.topic_partitions {
-                let who = format!("{}{}", member.client_id, member.client_host);
-                readers.extend(topic.partitions.iter().map(|at| ((topic.topic_name.to_string(), *at), who.clone())));
-            }
-        }
-        return Ok((group.group_state.to_string(), readers));
-    }
-    let classic = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(group))]);
-    let response = client.request(&classic, 5)?;
-    let group = response.groups.first().ok_or("the answer names no group")?;
-    check(group.error_code, group.error_message.as_deref())?;
-    for member in &group.members {
-        let who = format!("{}{}", member.client_id, member.client_host);
-        let assigned = assignment(member.member_assignment.clone());
-        readers.extend(assigned.into_iter().map(|at| (at, who.clone())));
-    }
-    Ok((group.group_state.to_string(), readers))
-}
-
-/// Decodes a classic member's assignment. Returns nothing if it is not in the `consumer` protocol's format.
-fn assignment(mut bytes: Bytes) -> Vec<(String, i32)> {
-    let Ok(version) = bytes.try_get_i16() else { return Vec::new() };
-    let Ok(assigned) = ConsumerProtocolAssignment::decode(&mut bytes, version.clamp(0, 3)) else { return Vec::new() };
-    let of = |topic: &kafka_protocol::messages::consumer_protocol_assignment::TopicPartition| {
-        topic.partitions.iter().map(|partition| (topic.topic.to_string(), *partition)).collect::<Vec<_>>()
-    };
-    assigned.assigned_partitions.iter().flat_map(of).collect()
-}
-
 fn no_such_group(group: &str) -> String {
     format!("there is no group {group}; `katomic group list` shows the groups")
 }
@@ -195,7 +156,14 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     for group in distinct(groups) {
         let (columns, rows) = match share::find(client, group)? {
             Some(found) => (share::COLUMNS, share::rows(client, &found)?),
-            None => (COLUMNS, partition_rows(client, group)?),
+            None => {
+                let members = Members::fetch(client, group)?;
+                let rows = partition_rows(client, group, &members)?;
+                if members.state == "Dead" && rows.is_empty() {
+                    return Err(no_such_group(group));
+                }
+                (COLUMNS, rows)
+            }
         };
         tables.entry(if groups.len() > 1 { columns } else { &columns[1..] }).or_default().extend(rows);
     }
@@ -204,30 +172,40 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     Ok(Output::Document(texts.join("\n"), all))
 }
 
-/// Returns a row for each partition that a group reads or has an offset in.
-pub(super) fn partition_rows(client: &mut Client, group: &str) -> Result<Vec<Value>, String> {
-    let (state, readers) = readers(client, group)?;
+/// Returns a row for each partition of the topics that a group has an offset in, or that a member reads. Without an
+/// offset, the whole partition is lag. `admin::group_lag` counts in the same way.
+pub(super) fn partition_rows(client: &mut Client, group: &str, members: &Members) -> Result<Vec<Value>, String> {
     let committed = committed(client, group)?;
-    if state == "Dead" && committed.is_empty() {
-        return Err(no_such_group(group));
+    let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    topics.extend(members.subscribed.iter().map(|topic| (topic.as_str(), BTreeSet::new())));
+    for (topic, partition) in committed.keys().chain(members.owners.keys()) {
+        topics.entry(topic).or_default().insert(*partition);
     }
-    let mut places: Vec<&(String, i32)> = committed.keys().chain(readers.keys()).collect();
-    places.sort_unstable();
-    places.dedup();
     let mut rows = Vec::new();
-    for place in places {
-        let log_end = offsets(client, &place.0, &[place.1], LATEST)?.remove(0);
-        let committed = committed.get(place).copied();
-        let mut lag = committed.zip(log_end.ok()).map(|(committed, end)| (end - committed).max(0));
-        if lag > Some(0) {
-            let end_of_records = offsets_until(client, &place.0, &[place.1], (LATEST, End::OfRecords))?.remove(0);
-            lag = if end_of_records.is_ok_and(|end| committed >= Some(end)) { Some(0) } else { lag };
+    for (topic, mut partitions) in topics {
+        for found in client.metadata(Some(vec![topic]))?.topics {
+            partitions.extend(found.partitions.iter().map(|it| it.partition_index));
+            if let Some(why) = refusal(found.error_code, None) {
+                warn(&format!("the lag of group {group} leaves out topic {topic}: {why}"));
+            }
         }
-        let log_end = log_end.map_or_else(|code| json!(refusal(code, None)), |end| json!(end));
-        rows.push(json!({
-            "group": group, "topic": place.0, "partition": place.1, "committed": committed, "log_end": log_end,
-            "lag": lag, "reader": readers.get(place), "state": state,
-        }));
+        let partitions = Vec::from_iter(partitions);
+        let starts = offsets(client, topic, &partitions, EARLIEST)?;
+        let ends = offsets(client, topic, &partitions, LATEST)?;
+        let ends_of_records = offsets_until(client, topic, &partitions, (LATEST, End::OfRecords))?;
+        for (at, partition) in partitions.into_iter().enumerate() {
+            let place = (topic.to_owned(), partition);
+            let committed = committed.get(&place).copied();
+            let from = committed.filter(|offset| *offset >= 0).or(starts[at].ok());
+            let is_done = ends_of_records[at].is_ok_and(|end| from >= Some(end));
+            let lag = from.zip(ends[at].ok()).map(|(from, end)| if is_done { 0 } else { (end - from).max(0) });
+            let log_end = ends[at].map_or_else(|code| json!(refusal(code, None)), |end| json!(end));
+            let reader = members.owner(&place).map(|member| format!("{}{}", member.client_id, member.host));
+            rows.push(json!({
+                "group": group, "topic": topic, "partition": partition, "committed": committed, "log_end": log_end,
+                "lag": lag, "reader": reader, "state": members.state,
+            }));
+        }
     }
     Ok(rows)
 }
@@ -237,7 +215,7 @@ pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(
     if share::find(client, group)?.is_some() {
         return Err(format!("{group} is a share group; read it with `katomic topic consume --share`"));
     }
-    match readers(client, group)?.0.as_str() {
+    match Members::fetch(client, group)?.state.as_str() {
         "Dead" | "Empty" => Ok(()),
         state => Err(format!("group {group} has members (it is {state}); stop them first")),
     }
@@ -248,7 +226,7 @@ pub(super) fn reset(client: &mut Client, args: &ResetArgs) -> Result<Vec<Value>,
     let group = &args.group;
     let is_share = args.share || share::find(client, group)?.is_some();
     let before = if is_share { share::queues(client, group)?.starts } else { committed(client, group)? };
-    if !args.create && !is_share && before.is_empty() && readers(client, group)?.0 == "Dead" {
+    if !args.create && !is_share && before.is_empty() && Members::fetch(client, group)?.state == "Dead" {
         return Err(format!("{}, and --create makes a new one (with --share, a share group)", no_such_group(group)));
     }
     let topics =
@@ -315,18 +293,4 @@ pub(super) fn delete_one(client: &mut Client, group: &str) -> Result<Outcome, St
         let response = client.request(&request, 2)?;
         Ok(Outcome::new(response.results.first().ok_or("the answer names no group")?.error_code, None))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_cli_decodes_a_member_assignment_and_treats_a_malformed_one_as_empty() {
-        assert!(assignment(Bytes::new()).is_empty());
-        assert!(assignment(Bytes::from_static(&[0, 1, 255, 255, 255, 255])).is_empty());
-        // Version 0, one topic "t" with partitions 3 and 4, no user data.
-        let one = [&[0, 0, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4][..], &[255; 4]].concat();
-        assert_eq!(assignment(one.into()), [("t".to_owned(), 3), ("t".to_owned(), 4)]);
-    }
 }

@@ -1,6 +1,7 @@
 //! `katomic topic consume`: prints committed records, in offset order within each partition.
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use kafka_protocol::messages::FetchRequest;
@@ -21,6 +22,8 @@ use crate::types::records::reader::{RECORD_BYTES_MAX, read_from};
 const FETCH_BYTES: i32 = 1 << 20;
 const FETCH_WAIT_MS: i32 = 500;
 const READ_COMMITTED: i8 = 1;
+/// How often patterns are matched with the topics again.
+const MATCH_EVERY: Duration = Duration::from_secs(2);
 
 /// The arguments of `topic consume`.
 #[derive(Debug, Args)]
@@ -54,7 +57,7 @@ pub struct ConsumeArgs {
     /// %i records so far, and %%, %{, %}, \n, \r, \t, \xNN. Modifiers follow in braces: %v{hex}, %k{base64}, %d{date},
     /// %V{big32}, and for each header %h{%k=%v;}.
     #[arg(long, short = 'F', value_parser = Format::parse, allow_hyphen_values = true)]
-    format: Option<Format>,
+    pub(in crate::cli) format: Option<Format>,
     /// Begins at this group's committed offsets, or at --offset where it has none, and commits what was printed. The
     /// group must have no members, because the command does not join it.
     #[arg(long, short)]
@@ -65,9 +68,30 @@ pub struct ConsumeArgs {
     share: Option<String>,
     #[command(flatten)]
     decoding: DecodeArgs,
+    #[arg(skip)]
+    pub(in crate::cli) options: Options,
+}
+
+/// What only `rpk topic consume` chooses.
+#[derive(Debug, Default)]
+pub(in crate::cli) struct Options {
+    /// Whether an offset outside a partition stands for its nearest end, and is no error.
+    pub bounds_offsets: bool,
+    /// Select the topics instead of the names, including those that are created later.
+    pub patterns: Option<regex::RegexSet>,
+    pub fetch_wait_ms: Option<i32>,
+    pub fetch_bytes: Option<i32>,
+    pub partition_fetch_bytes: Option<i32>,
 }
 
 impl ConsumeArgs {
+    /// Returns the topics to read. A pattern matches no internal topic.
+    fn topics(&self, client: &mut Client) -> Result<Vec<String>, String> {
+        let Some(patterns) = &self.options.patterns else { return Ok(self.names.clone()) };
+        let all = client.metadata(None)?.topics.into_iter().filter(|topic| !topic.is_internal);
+        Ok(all.filter_map(|topic| Some(topic.name?.to_string())).filter(|name| patterns.is_match(name)).collect())
+    }
+
     /// Joins the values of `--offset`.
     fn range(&self) -> Result<Range, String> {
         let mut all = Range::default();
@@ -117,7 +141,7 @@ pub(in crate::cli) fn consume_formatted(
         (Some(format), false) => format.clone(),
         (None, false) => Format::parse("%v\n")?,
     };
-    consume_with(at, args, decoder, &mut |record, parts, number, out| format.write_decoded(record, parts, number, out))
+    consume_with(at, args, decoder, &mut |record, parts, seen, out| format.write_decoded(record, parts, seen, out))
 }
 
 /// Prints what `render` makes of each record.
@@ -144,15 +168,28 @@ fn read_all(at: &str, args: &ConsumeArgs, printer: &mut Printer<'_, '_>) -> Resu
     let range = args.range()?;
     let mut client = Client::leader(at)?;
     let mut unreadable = Vec::new();
-    let mut cursors = cursors(&mut client, args, range, &mut unreadable)?;
+    let (topics, mut matched_at) = (args.topics(&mut client)?, Instant::now());
+    let mut cursors = cursors(&mut client, args, &topics, range, &mut unreadable)?;
+    let awaits_topics = args.options.patterns.is_some() && range.until.is_none();
+    if topics.is_empty() {
+        warn(if awaits_topics { "no topic matches; waiting for one" } else { "no topic matches" });
+    }
     // With --follow the command would never end, so an unreadable partition ends it.
     while printer.wants_more() && (unreadable.is_empty() || !args.follow) {
         cursors.retain(|_, cursor| cursor.next < cursor.end);
-        if cursors.is_empty() {
+        if awaits_topics && (cursors.is_empty() || matched_at.elapsed() > MATCH_EVERY) {
+            std::thread::sleep(MATCH_EVERY.saturating_sub(matched_at.elapsed()));
+            add_new_topics(&mut client, args, range, &mut cursors).or_else(|_| {
+                client = Client::leader(at)?;
+                add_new_topics(&mut client, args, range, &mut cursors)
+            })?;
+            matched_at = Instant::now();
+            continue;
+        } else if cursors.is_empty() {
             break;
         }
         let (mut moved, mut is_leader_gone) = (Committed::new(), true);
-        if let Ok(response) = client.request(&fetch_request(&cursors), 12) {
+        if let Ok(response) = client.request(&fetch_request(&cursors, &args.options), 12) {
             is_leader_gone = response.error_code != 0;
             for (topic, data) in response.responses.iter().flat_map(|of| of.partitions.iter().map(move |it| (of, it))) {
                 let place = (topic.topic.to_string(), data.partition_index);
@@ -188,10 +225,18 @@ fn read_all(at: &str, args: &ConsumeArgs, printer: &mut Printer<'_, '_>) -> Resu
     if unreadable.is_empty() { Ok(()) } else { Err(unreadable.join("; ")) }
 }
 
+fn add_new_topics(client: &mut Client, args: &ConsumeArgs, range: Range, all: &mut Cursors) -> Result<(), String> {
+    let mut new = args.topics(client)?;
+    new.retain(|topic| all.range((topic.clone(), 0)..=(topic.clone(), i32::MAX)).next().is_none());
+    all.append(&mut cursors(client, args, &new, range, &mut Vec::new())?);
+    Ok(())
+}
+
 /// Finds where reading begins and ends in each partition. Adds those that lack the first offset to `unreadable`.
 fn cursors(
     client: &mut Client,
     args: &ConsumeArgs,
+    topics: &[String],
     range: Range,
     unreadable: &mut Vec<String>,
 ) -> Result<Cursors, String> {
@@ -200,7 +245,7 @@ fn cursors(
         None => Committed::new(),
     };
     let (mut cursors, mut too_short) = (Cursors::new(), Vec::new());
-    for topic in distinct(&args.names) {
+    for topic in distinct(topics) {
         let partitions = client.partitions(topic, &args.partition)?;
         let mut find = |position: Position| position.find_until(client, topic, &partitions, End::LastStableOffset);
         let firsts = find(range.from.unwrap_or(Position::AfterStart(0)))?;
@@ -210,7 +255,8 @@ fn cursors(
         for (at, (partition, first)) in partitions.into_iter().zip(firsts).enumerate() {
             let (place, start, stable) = ((topic.clone(), partition), first.log_start, first.log_end);
             let end = high_watermarks[at].unwrap_or(stable);
-            let mut next = first.offset;
+            let bounded = |offset: i64| if args.options.bounds_offsets { offset.min(end).max(start) } else { offset };
+            let mut next = bounded(first.offset);
             if let Some(&offset) = committed.get(&place).filter(|offset| **offset >= 0) {
                 next = offset.clamp(start, end.max(start));
                 if next != offset {
@@ -225,7 +271,7 @@ fn cursors(
                 unreadable
                     .push(format!("offset {next} is before the start of {topic}-{partition}, which is at {start}"));
             } else {
-                let until = lasts.as_ref().map_or(i64::MAX, |lasts| lasts[at].offset);
+                let until = lasts.as_ref().map_or(i64::MAX, |lasts| bounded(lasts[at].offset));
                 cursors.insert(place, Cursor { next, end: if args.follow { until } else { until.min(stable) } });
             }
         }
@@ -241,17 +287,18 @@ fn cursors(
     Ok(cursors)
 }
 
-fn fetch_request(cursors: &Cursors) -> FetchRequest {
+fn fetch_request(cursors: &Cursors, options: &Options) -> FetchRequest {
+    let partition_bytes = options.partition_fetch_bytes.unwrap_or(FETCH_BYTES);
     let mut topics: BTreeMap<&str, Vec<FetchPartition>> = BTreeMap::new();
     for ((topic, partition), cursor) in cursors {
         let wanted = FetchPartition::default().with_partition(*partition).with_fetch_offset(cursor.next);
-        topics.entry(topic).or_default().push(wanted.with_partition_max_bytes(FETCH_BYTES));
+        topics.entry(topic).or_default().push(wanted.with_partition_max_bytes(partition_bytes));
     }
     let topic = |(name, partitions)| FetchTopic::default().with_topic(topic_name(name)).with_partitions(partitions);
     FetchRequest::default()
-        .with_max_wait_ms(FETCH_WAIT_MS)
+        .with_max_wait_ms(options.fetch_wait_ms.unwrap_or(FETCH_WAIT_MS))
         .with_min_bytes(1)
-        .with_max_bytes(8 * FETCH_BYTES)
+        .with_max_bytes(options.fetch_bytes.unwrap_or(8 * FETCH_BYTES))
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(topics.into_iter().map(topic).collect())
@@ -267,6 +314,7 @@ impl Cursor {
         out: &mut Vec<u8>,
     ) -> Result<(), String> {
         let (end, mut is_at_end) = (self.end, false);
+        printer.bounds = [data.log_start_offset, data.last_stable_offset, data.high_watermark];
         let aborted = data.aborted_transactions.iter().flatten();
         let aborted =
             aborted.map(|it| AbortedTransaction { producer_id: it.producer_id.0, first_offset: it.first_offset });

@@ -1,6 +1,6 @@
 //! Prints records as JSON, or by a format string with the escapes of rpk and kcat.
 //!
-//! The two disagree on `%T`, which is kcat's timestamp here, and on `%K` of a null key, which is rpk's 0.
+//! The two disagree on `%T`, which is kcat's timestamp except in `rpk`, and on `%K` of a null key, which is rpk's 0.
 
 use std::io::{ErrorKind, IsTerminal, Write};
 
@@ -9,6 +9,7 @@ use base64::engine::general_purpose::{STANDARD as BASE64, STANDARD_NO_PAD as BAS
 use serde_json::{Map, Value, json};
 
 use super::decoding::Parts;
+use super::modifiers::{Calendar, Unpacking};
 use super::position::date;
 use crate::cli::output::write_stdout;
 use crate::config::escape;
@@ -23,25 +24,35 @@ pub enum Format {
     Pieces(Vec<Piece>),
 }
 
+/// What a format can print besides the record.
+#[derive(Clone, Copy, Debug)]
+pub struct Seen {
+    /// The record's number in the output, from 1.
+    pub number: u64,
+    /// The log start offset, last stable offset and high watermark of its fetch, or -1.
+    pub bounds: [i64; 3],
+}
+
 /// A part of a format string.
 #[derive(Clone, Debug)]
 pub enum Piece {
     Literal(Vec<u8>),
     Text(for<'a> fn(&Record<'a>) -> Option<&'a [u8]>, TextStyle),
-    /// The function also gets the number of the record in the output.
-    Number(fn(&Record<'_>, u64) -> i64, NumberStyle),
+    Number(fn(&Record<'_>, Seen) -> i64, NumberStyle),
+    Timestamp(Calendar),
     /// Prints each header as if it were a record's key and value.
     EachHeader(Vec<Piece>),
     /// `name=value`, separated by commas.
     Headers,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub enum TextStyle {
     Plain,
     Hex,
     Base64,
     Base64Raw,
+    Unpacked(Unpacking),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,6 +62,32 @@ pub enum NumberStyle {
     /// This many bytes.
     BigEndian(usize),
     LittleEndian(usize),
+    /// This many digits, or with 0 as many as needed.
+    Hex(usize),
+    Bool,
+}
+
+impl NumberStyle {
+    pub(super) fn parse(modifier: Option<&str>) -> Option<Self> {
+        let name = modifier.unwrap_or("ascii");
+        let (kind, bits) = name.split_at(name.find(|it: char| it.is_ascii_digit()).unwrap_or(name.len()));
+        match (kind, if bits.is_empty() { 0 } else { bits.parse::<usize>().ok()? }) {
+            ("ascii" | "number", 0) => Some(Self::Decimal),
+            ("bool", 0) => Some(Self::Bool),
+            ("byte", 0) => Some(Self::BigEndian(1)),
+            ("big", bits @ (8 | 16 | 32 | 64)) => Some(Self::BigEndian(bits / 8)),
+            ("little", bits @ (8 | 16 | 32 | 64)) => Some(Self::LittleEndian(bits / 8)),
+            ("hex", bits @ (0 | 4 | 8 | 16 | 32 | 64)) => Some(Self::Hex(bits / 4)),
+            _ => None,
+        }
+    }
+}
+
+/// A part of a format string, before its escapes get their meaning for input or output.
+pub(super) enum Token<'a> {
+    Literal(Vec<u8>),
+    /// The letter, and what follows it in braces.
+    Escape(char, Option<&'a str>),
 }
 
 impl Format {
@@ -69,37 +106,55 @@ impl Format {
         }
     }
 
+    /// Parses a format string of rpk, in which `%T` is the length of the topic's name.
+    pub(in crate::cli) fn of_rpk(typed: &str) -> Result<Self, String> {
+        let Self::Pieces(mut all) = Self::parse(typed)? else { return Ok(Self::Json) };
+        for (piece, token) in all.iter_mut().zip(tokens(typed)?) {
+            if let (Piece::Number(field, _), Token::Escape('T', _)) = (piece, token) {
+                *field = |record, _| record.topic.len() as i64;
+            }
+        }
+        Ok(Self::Pieces(all))
+    }
+
     /// Appends a record, which is the `number`th of the output.
     pub fn write(&self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) {
-        self.write_decoded(record, &Parts::default(), number, out);
+        self.write_decoded(record, &Parts::default(), Seen { number, bounds: [-1; 3] }, out);
     }
 
     /// Does the same, and says in JSON how the record was decoded.
-    pub(super) fn write_decoded(&self, record: &Record<'_>, parts: &Parts, number: u64, out: &mut Vec<u8>) {
+    pub(super) fn write_decoded(&self, record: &Record<'_>, parts: &Parts, seen: Seen, out: &mut Vec<u8>) {
         match self {
             Self::Json => {
                 let mut shown = as_json(record);
                 parts.describe(&mut shown);
                 out.extend_from_slice(format!("{shown}\n").as_bytes());
             }
-            Self::Pieces(pieces) => pieces.iter().for_each(|piece| piece.write(record, number, out)),
+            Self::Pieces(pieces) => pieces.iter().for_each(|piece| piece.write(record, seen, out)),
         }
     }
 }
 
-fn pieces(mut rest: &str, is_in_headers: bool) -> Result<Vec<Piece>, String> {
-    let mut found = Vec::new();
-    while let Some((literal, after)) = rest.split_once('%') {
-        found.push(Piece::Literal(unescape(literal)?));
+fn pieces(typed: &str, is_in_headers: bool) -> Result<Vec<Piece>, String> {
+    let all = tokens(typed)?.into_iter().map(|token| match token {
+        Token::Literal(bytes) => Ok(Piece::Literal(bytes)),
+        Token::Escape('h', _) if is_in_headers => Err("%h cannot be used inside %h".to_owned()),
+        Token::Escape(letter, modifier) => piece(letter, modifier),
+    });
+    all.collect()
+}
+
+/// Splits a format string. No literal is empty or follows another.
+pub(super) fn tokens(mut rest: &str) -> Result<Vec<Token<'_>>, String> {
+    let (mut found, mut literal) = (Vec::new(), Vec::new());
+    while let Some((before, after)) = rest.split_once('%') {
+        literal.extend(unescape(before)?);
         let mut after = after.chars();
         let letter = after.next().ok_or("it ends with %; write %% for a percent sign")?;
         rest = after.as_str();
         if "%{}".contains(letter) {
-            found.push(Piece::Literal(vec![letter as u8]));
+            literal.push(letter as u8);
             continue;
-        }
-        if letter == 'h' && is_in_headers {
-            return Err("%h cannot be used inside %h".to_owned());
         }
         let mut modifier = None;
         if let Some(inside) = rest.strip_prefix('{') {
@@ -107,9 +162,11 @@ fn pieces(mut rest: &str, is_in_headers: bool) -> Result<Vec<Piece>, String> {
                 closing_brace(inside).ok_or_else(|| format!("%{letter}{{ is not closed; write %{{ for a brace"))?;
             (modifier, rest) = (Some(&inside[..end]), &inside[end + 1..]);
         }
-        found.push(piece(letter, modifier)?);
+        found.extend([Token::Literal(std::mem::take(&mut literal)), Token::Escape(letter, modifier)]);
     }
-    found.push(Piece::Literal(unescape(rest)?));
+    literal.extend(unescape(rest)?);
+    found.push(Token::Literal(literal));
+    found.retain(|token| !matches!(token, Token::Literal(bytes) if bytes.is_empty()));
     Ok(found)
 }
 
@@ -134,20 +191,19 @@ fn piece(letter: char, modifier: Option<&str>) -> Result<Piece, String> {
         Some("hex") => Ok(TextStyle::Hex),
         Some("base64") => Ok(TextStyle::Base64),
         Some("base64raw") => Ok(TextStyle::Base64Raw),
-        Some(_) => Err(unknown("hex, base64 or base64raw")),
+        Some(other) => Unpacking::parse(other)
+            .map(TextStyle::Unpacked)
+            .ok_or_else(|| unknown("hex, base64, base64raw or unpack[…]")),
     };
     let number = || match modifier {
-        None | Some("ascii") => Ok(NumberStyle::Decimal),
         Some("date") if "dT".contains(letter) => Ok(NumberStyle::Date),
-        Some("byte" | "big8" | "little8") => Ok(NumberStyle::BigEndian(1)),
-        Some("big16") => Ok(NumberStyle::BigEndian(2)),
-        Some("big32") => Ok(NumberStyle::BigEndian(4)),
-        Some("big64") => Ok(NumberStyle::BigEndian(8)),
-        Some("little16") => Ok(NumberStyle::LittleEndian(2)),
-        Some("little32") => Ok(NumberStyle::LittleEndian(4)),
-        Some("little64") => Ok(NumberStyle::LittleEndian(8)),
-        Some(_) => Err(unknown("ascii, byte, big16, big32, big64, the same with little, or for a timestamp date")),
+        _ => NumberStyle::parse(modifier).ok_or_else(|| {
+            unknown("ascii, hex, bool, byte, a size as in big32 or little16, or for %d date, go[…] or strftime[…]")
+        }),
     };
+    if let Some(calendar) = modifier.filter(|_| letter == 'd').and_then(Calendar::parse) {
+        return Ok(Piece::Timestamp(calendar));
+    }
     fn length(bytes: Option<&[u8]>, of_null: i64) -> i64 {
         bytes.map_or(of_null, |bytes| bytes.len() as i64)
     }
@@ -165,33 +221,61 @@ fn piece(letter: char, modifier: Option<&str>) -> Result<Piece, String> {
         'e' => Piece::Number(|record, _| record.batch.leader_epoch().into(), number()?),
         'x' => Piece::Number(|record, _| record.batch.producer_id(), number()?),
         'y' => Piece::Number(|record, _| record.batch.producer_epoch().into(), number()?),
-        'i' => Piece::Number(|_, number| number as i64, number()?),
+        'i' => Piece::Number(|_, seen| seen.number as i64, number()?),
+        '[' => Piece::Number(|_, seen| seen.bounds[0], number()?),
+        '|' => Piece::Number(|_, seen| seen.bounds[1], number()?),
+        ']' => Piece::Number(|_, seen| seen.bounds[2], number()?),
+        'a' => modifier
+            .and_then(attribute)
+            .ok_or_else(|| unknown("compression, timestamp-type, transactional-bit or control-bit"))?,
         'h' => modifier.map_or(Ok(Piece::Headers), |each| pieces(each, true).map(Piece::EachHeader))?,
         _ => return Err(format!("%{letter} is not supported; --help lists the escapes")),
     })
 }
 
+/// Parses the modifier of `%a`: an attribute of the batch, and perhaps a semicolon and a style.
+fn attribute(modifier: &str) -> Option<Piece> {
+    const CODECS: [&[u8]; 5] = [b"none", b"gzip", b"snappy", b"lz4", b"zstd"];
+    let (name, style) = modifier.split_once(';').map_or((modifier, None), |(name, style)| (name, Some(style)));
+    let number = NumberStyle::parse(style)?;
+    Some(match name {
+        "compression" if style.is_none() => {
+            Piece::Text(|record| CODECS.get(record.batch.codec() as usize).copied(), TextStyle::Plain)
+        }
+        "compression" => Piece::Number(|record, _| record.batch.codec().into(), number),
+        "timestamp-type" => Piece::Number(|record, _| record.batch.is_log_append_time().into(), number),
+        "transactional-bit" => Piece::Number(|record, _| record.batch.is_transactional().into(), number),
+        "control-bit" => Piece::Number(|record, _| record.batch.is_control().into(), number),
+        _ => return None,
+    })
+}
+
 impl Piece {
-    fn write(&self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) {
+    fn write(&self, record: &Record<'_>, seen: Seen, out: &mut Vec<u8>) {
         // Writing to a vector cannot fail.
         match self {
             Self::Literal(bytes) => out.extend_from_slice(bytes),
             Self::Text(field, style) => match (field(record).unwrap_or_default(), style) {
                 (bytes, TextStyle::Plain) => out.extend_from_slice(bytes),
+                (bytes, TextStyle::Unpacked(layout)) => layout.write(bytes, out),
                 (bytes, TextStyle::Hex) => bytes.iter().for_each(|byte| drop(write!(out, "{byte:02x}"))),
                 (bytes, TextStyle::Base64) => out.extend_from_slice(BASE64.encode(bytes).as_bytes()),
                 (bytes, TextStyle::Base64Raw) => out.extend_from_slice(BASE64_RAW.encode(bytes).as_bytes()),
             },
-            Self::Number(field, style) => match (field(record, number), *style) {
+            Self::Number(field, style) => match (field(record, seen), *style) {
                 (value, NumberStyle::Decimal) => drop(write!(out, "{value}")),
+                (value, NumberStyle::Bool) => drop(write!(out, "{}", value != 0)),
+                (value, NumberStyle::Hex(0)) => drop(write!(out, "{value:x}")),
+                (value, NumberStyle::Hex(digits)) => out.extend(format!("{value:016x}").bytes().skip(16 - digits)),
                 (value, NumberStyle::Date) => out.extend_from_slice(date(value).as_bytes()),
                 (value, NumberStyle::BigEndian(bytes)) => out.extend_from_slice(&value.to_be_bytes()[8 - bytes..]),
                 (value, NumberStyle::LittleEndian(bytes)) => out.extend_from_slice(&value.to_le_bytes()[..bytes]),
             },
+            Self::Timestamp(calendar) => calendar.write(record.timestamp, out),
             Self::EachHeader(pieces) => {
                 for (name, value) in record.content.headers() {
                     let header = Record { content: Content { key: Some(name), value, ..record.content }, ..*record };
-                    pieces.iter().for_each(|piece| piece.write(&header, number, out));
+                    pieces.iter().for_each(|piece| piece.write(&header, seen, out));
                 }
             }
             Self::Headers => {

@@ -4,11 +4,13 @@ pub(super) mod consume;
 pub(super) mod decoding;
 pub(super) mod format;
 mod input;
+pub(super) mod layout;
+mod modifiers;
 pub(super) mod position;
 mod printer;
 pub(super) mod produce;
 pub(super) mod registry;
-mod sender;
+pub(super) mod sender;
 mod share;
 
 /// Returns the wall clock in milliseconds since 1970.

@@ -1,20 +1,22 @@
 //! Decodes and numbers the records that `topic consume` prints, and knows when it has printed enough.
 
 use super::decoding::{Decoder, Parts};
-use super::format::{print, print_to_stderr};
+use super::format::{Seen, print, print_to_stderr};
 use crate::cli::output::counted;
 use crate::types::records::reader::Record;
 
 /// Decoded text is written once there is this much, because a small fetch can decode to a lot.
 const PENDING_BYTES_MAX: usize = 1 << 20;
 
-/// Appends the text of a record, which has this number in the output, counted from 1.
-pub(in crate::cli) type Render<'a> = dyn FnMut(&Record<'_>, &Parts, u64, &mut Vec<u8>) + 'a;
+/// Appends the text of a record.
+pub(in crate::cli) type Render<'a> = dyn FnMut(&Record<'_>, &Parts, Seen, &mut Vec<u8>) + 'a;
 
 pub(super) struct Printer<'a, 'b> {
     render: &'a mut Render<'b>,
     decoder: Option<Decoder>,
     pub count: u64,
+    /// [`Seen::bounds`] for the next records.
+    pub bounds: [i64; 3],
     count_max: u64,
     /// Whether standard output still has a reader.
     pub is_open: bool,
@@ -25,7 +27,7 @@ pub(super) struct Printer<'a, 'b> {
 
 impl<'a, 'b> Printer<'a, 'b> {
     pub fn new(render: &'a mut Render<'b>, decoder: Option<Decoder>, count_max: u64) -> Self {
-        Self { render, decoder, count: 0, count_max, is_open: true, undecoded: 0, failure: None }
+        Self { render, decoder, count: 0, bounds: [-1; 3], count_max, is_open: true, undecoded: 0, failure: None }
     }
 
     pub fn wants_more(&self) -> bool {
@@ -41,14 +43,14 @@ impl<'a, 'b> Printer<'a, 'b> {
 
     /// Renders a record into `out`, which it may print and empty. Returns whether it took the record.
     pub fn add(&mut self, record: &Record<'_>, out: &mut Vec<u8>) -> bool {
-        self.failure = self.write(record, self.count + 1, out).err();
+        self.failure = self.write(record, Seen { number: self.count + 1, bounds: self.bounds }, out).err();
         self.count += u64::from(self.failure.is_none());
         self.failure.is_none()
     }
 
-    fn write(&mut self, record: &Record<'_>, number: u64, out: &mut Vec<u8>) -> Result<(), String> {
+    fn write(&mut self, record: &Record<'_>, seen: Seen, out: &mut Vec<u8>) -> Result<(), String> {
         let Some(decoder) = &mut self.decoder else {
-            (self.render)(record, &Parts::default(), number, out);
+            (self.render)(record, &Parts::default(), seen, out);
             return Ok(());
         };
         let parts = decoder.decode(record)?;
@@ -62,7 +64,7 @@ impl<'a, 'b> Printer<'a, 'b> {
             }
         }
         parts.warn(record);
-        (self.render)(&shown, &parts, number, out);
+        (self.render)(&shown, &parts, seen, out);
         if has_error && decoder.is_rpk {
             return print_to_stderr(&std::mem::take(out));
         }

@@ -10,7 +10,8 @@ use memchr::memmem::Finder;
 
 use super::format::{Format, print, unescape};
 use super::input::{Lines, looks_like_utf16, read_stdin};
-use super::sender::Sender;
+use super::layout::{Layout, Parsed};
+use super::sender::{Limits, Sender};
 use crate::cli::client::{Client, topics};
 use crate::cli::offline::PROGRESS_EVERY;
 use crate::cli::output::{Output, counted, warn};
@@ -25,6 +26,10 @@ const LINGER: Duration = Duration::from_millis(2);
 const LONG_LINE_BYTES: usize = 1 << 20;
 /// The longest line that fits a request.
 const LINE_BYTES_MAX: usize = REQUEST_BYTES_MAX - (1 << 20);
+/// How long parsed records that follow each other within [`LINGER`] may wait in all.
+const RUN_MAX: Duration = Duration::from_millis(250);
+/// How many topics of the input keep their connections.
+const SENDERS_MAX: usize = 32;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The arguments of `topic produce`.
@@ -66,7 +71,9 @@ pub struct ProduceArgs {
     compression: Codec,
     /// Prints this for each stored record instead of a summary; see --format of `topic consume`.
     #[arg(long, short, value_name = "FORMAT", value_parser = Format::parse, allow_hyphen_values = true)]
-    output_format: Option<Format>,
+    pub(in crate::cli) output_format: Option<Format>,
+    #[arg(skip)]
+    pub(in crate::cli) limits: Limits,
 }
 
 /// The codecs, in the order of their numbers in a batch.
@@ -102,7 +109,7 @@ pub fn produce(at: &str, args: &ProduceArgs, as_json: bool) -> Result<Output, St
     let separator = args.key_separator.as_deref().map(str::as_bytes).or(args.key_delimiter.as_deref());
     let mut producer = Producer {
         args,
-        sender: Sender::new(at, client, &args.name, args.compression as i16)?,
+        sender: Sender::new(at, client, &args.name, args.compression as i16, args.limits)?,
         partitions,
         separator: separator.filter(|separator| !separator.is_empty()).map(Finder::new),
         headers: encode_headers(&args.header),
@@ -284,17 +291,73 @@ impl Producer<'_> {
     }
 
     fn print_acknowledged(&mut self) -> Result<(), String> {
-        let acknowledged = std::mem::take(&mut self.sender.acknowledged);
-        let Some(format) = &self.args.output_format else { return Ok(()) };
-        let mut out = Vec::new();
-        for (batch, base_offset) in acknowledged {
-            each_record((&self.args.name, batch.partition), &batch.encoded, base_offset, |record| {
-                self.printed += 1;
-                let offset = if base_offset < 0 { -1 } else { record.offset };
-                format.write(&Record { offset, ..*record }, self.printed, &mut out);
-            })?;
-        }
-        // The input is written to its end even if the reader of the output has left.
-        print(&out).map(drop)
+        print_stored(&mut self.sender, self.args, &mut self.printed)
     }
+}
+
+fn print_stored(sender: &mut Sender<'_>, args: &ProduceArgs, printed: &mut u64) -> Result<(), String> {
+    let acknowledged = std::mem::take(&mut sender.acknowledged);
+    let Some(format) = args.output_format.as_ref().filter(|_| !acknowledged.is_empty()) else { return Ok(()) };
+    let mut out = Vec::new();
+    for (batch, base_offset) in acknowledged {
+        each_record((&sender.topic, batch.partition), &batch.encoded, base_offset, |record| {
+            *printed += 1;
+            let offset = if base_offset < 0 { -1 } else { record.offset };
+            format.write(&Record { offset, ..*record }, *printed, &mut out);
+        })?;
+    }
+    // The input is written to its end even if the reader of the output has left.
+    print(&out).map(drop)
+}
+
+/// Produces the records that a layout reads from standard input. `prepare` is called before a topic is first used.
+pub(in crate::cli) fn produce_parsed(
+    at: &str,
+    args: &ProduceArgs,
+    layout: Layout,
+    prepare: &dyn Fn(&str) -> Result<(), String>,
+) -> Result<(), String> {
+    let records = layout.read_stdin(LINE_BYTES_MAX);
+    let mut senders: BTreeMap<String, (Sender<'_>, Vec<i32>)> = BTreeMap::new();
+    let (mut number, mut printed) = (0_u64, 0_u64);
+    let mut next: Option<Result<Parsed, String>> = None;
+    while let Some(first) = next.take().or_else(|| records.recv().ok()) {
+        let first =
+            first.map_err(|why: String| format!("record {}: {why}; those before it are written", number + 1))?;
+        let (named, topic) = (first.topic.clone(), first.topic.clone().unwrap_or_else(|| args.name.clone()));
+        let (mut sender, partitions) = match senders.remove(&topic) {
+            Some(known) => known,
+            None => {
+                prepare(&topic)?;
+                let mut client = Client::leader(at)?;
+                let partitions = client.partitions(&topic, &[])?;
+                (Sender::new(at, client, &topic, args.compression as i16, args.limits)?, partitions)
+            }
+        };
+        // One topic is written at a time, so that an error leaves no gap in another.
+        let began = Instant::now();
+        let mut run = Some(first);
+        let mut sent = Ok(());
+        while let Some(record) = run.take().filter(|_| sent.is_ok()) {
+            number += 1;
+            let key = record.key.as_deref().or(args.key.as_deref().map(str::as_bytes));
+            let chosen = key.map_or(sender.rounds % partitions.len(), |key| partition_of(key, partitions.len()));
+            // As in rpk, the input's partition counts only together with the flag.
+            let partition = args.partition.map_or(partitions[chosen], |given| record.partition.unwrap_or(given));
+            let value = (!args.tombstone || !record.value.is_empty()).then_some(&record.value[..]);
+            let headers = encode_headers(&[&args.header[..], &record.headers[..]].concat());
+            let content = Content { key, value, encoded_headers: &headers };
+            sent = sender.stamp(record.timestamp).and_then(|()| sender.push(partition, number, content));
+            print_stored(&mut sender, args, &mut printed)?;
+            match records.recv_timeout(LINGER) {
+                Ok(Ok(more)) if more.topic == named && began.elapsed() < RUN_MAX => run = Some(more),
+                other => next = other.ok(),
+            }
+        }
+        sent.and_then(|()| sender.flush()).and(print_stored(&mut sender, args, &mut printed))?;
+        if senders.len() < SENDERS_MAX {
+            senders.insert(topic, (sender, partitions));
+        }
+    }
+    Ok(())
 }

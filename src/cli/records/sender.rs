@@ -72,10 +72,22 @@ enum Failure {
     Final(String),
 }
 
+/// The limits that only `rpk topic produce` sets.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::cli) struct Limits {
+    /// Of a batch before compression.
+    pub batch_bytes: Option<usize>,
+    /// How long a batch is sent again.
+    pub retries_for: Option<Duration>,
+}
+
 /// Writes records to a topic.
 pub(super) struct Sender<'a> {
     bootstrap: &'a str,
-    topic: &'a str,
+    pub topic: String,
+    limits: Limits,
+    /// The timestamp of the open records, if the input gave one.
+    timestamp: Option<i64>,
     pub client: Client,
     /// The producer id and the codec. Sequence and timestamp are set for each batch.
     origin: Origin,
@@ -99,7 +111,13 @@ pub(super) struct Sender<'a> {
 
 impl<'a> Sender<'a> {
     /// Gets a producer id from the leader, to which `client` is connected.
-    pub fn new(bootstrap: &'a str, mut client: Client, topic: &'a str, codec: i16) -> Result<Self, String> {
+    pub fn new(
+        bootstrap: &'a str,
+        mut client: Client,
+        topic: &str,
+        codec: i16,
+        limits: Limits,
+    ) -> Result<Self, String> {
         let request = InitProducerIdRequest::default().with_transactional_id(None).with_transaction_timeout_ms(60_000);
         let began = Instant::now();
         let producer = loop {
@@ -114,7 +132,9 @@ impl<'a> Sender<'a> {
             if producer.error_code == 0 { (producer.producer_id.0, producer.producer_epoch) } else { (-1, -1) };
         Ok(Self {
             bootstrap,
-            topic,
+            topic: topic.to_owned(),
+            limits,
+            timestamp: None,
             client,
             origin: Origin { producer_id, producer_epoch, codec, ..Origin::anonymous(super::now_ms()) },
             open: BTreeMap::new(),
@@ -123,7 +143,7 @@ impl<'a> Sender<'a> {
             started: BTreeSet::new(),
             waiting: VecDeque::new(),
             in_flight: VecDeque::new(),
-            batch_bytes_max: REQUEST_BYTES,
+            batch_bytes_max: limits.batch_bytes.map_or(REQUEST_BYTES, |bytes| bytes.min(REQUEST_BYTES)),
             failing_since: None,
             rounds: 0,
             written: 0,
@@ -131,9 +151,25 @@ impl<'a> Sender<'a> {
         })
     }
 
+    /// Sets the timestamp of the next records. `None` is the time at which they are sent.
+    pub fn stamp(&mut self, timestamp: Option<i64>) -> Result<(), String> {
+        if timestamp != self.timestamp {
+            self.close_batches()?;
+            self.send_waiting()?;
+            self.timestamp = timestamp;
+        }
+        Ok(())
+    }
+
     /// Adds a record, and first sends the earlier ones if they fill a request.
     pub fn push(&mut self, partition: i32, line: u64, content: Content<'_>) -> Result<(), String> {
         let bytes = content.size_bytes() + RECORD_OVERHEAD_BYTES;
+        if let Some(max) = self.limits.batch_bytes.filter(|max| bytes > *max) {
+            self.flush()?;
+            return Err(format!(
+                "MESSAGE_TOO_LARGE: record {line} exceeds --max-message-bytes {max}; those before it are written"
+            ));
+        }
         if self.open_bytes + bytes > REQUEST_BYTES {
             self.close_batches()?;
             self.send_waiting()?;
@@ -165,7 +201,7 @@ impl<'a> Sender<'a> {
     fn close_batches(&mut self) -> Result<(), String> {
         self.rounds += usize::from(!self.open.is_empty());
         self.open_bytes = 0;
-        let timestamp = super::now_ms();
+        let timestamp = self.timestamp.unwrap_or_else(super::now_ms);
         for (partition, open) in std::mem::take(&mut self.open) {
             let next = self.next_sequences.entry(partition).or_default();
             let batch = open.finish(partition, Origin { sequence: *next, timestamp, ..self.origin })?;
@@ -182,7 +218,7 @@ impl<'a> Sender<'a> {
             return Ok(());
         }
         let mut pieces: Vec<Open> = Vec::new();
-        each_record((self.topic, batch.partition), &batch.encoded, 0, |record| {
+        each_record((&self.topic, batch.partition), &batch.encoded, 0, |record| {
             let bytes = record.content.size_bytes() + RECORD_OVERHEAD_BYTES;
             let last = pieces.pop_if(|piece| piece.builder.size_bytes() + bytes <= self.batch_bytes_max);
             let mut piece = last.unwrap_or_default();
@@ -213,7 +249,7 @@ impl<'a> Sender<'a> {
                 PartitionProduceData::default().with_index(batch.partition).with_records(records)
             });
             let data =
-                TopicProduceData::default().with_name(topic_name(self.topic)).with_partition_data(data.collect());
+                TopicProduceData::default().with_name(topic_name(&self.topic)).with_partition_data(data.collect());
             let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![data]);
             self.in_flight.push_back((self.client.send(&request, 12), batches));
         }
@@ -288,17 +324,18 @@ impl<'a> Sender<'a> {
         later.into_iter().try_for_each(|batch| self.enqueue(batch))?;
         fatal.map_or(Ok(()), Err)?;
         let Some(why) = transient else { return Ok(()) };
+        let retries_for = self.limits.retries_for.unwrap_or(LEADER_WITHIN);
         match self.failing_since {
             _ if !self.is_idempotent() => return Err(why),
-            Some(since) if since.elapsed() > LEADER_WITHIN => return Err(why),
+            Some(since) if since.elapsed() > retries_for => return Err(why),
             Some(_) => {}
             None => {
-                warn(&format!("{why}; sending again for {} s", LEADER_WITHIN.as_secs()));
+                warn(&format!("{why}; sending again for {} s", retries_for.as_secs()));
                 self.failing_since = Some(Instant::now());
             }
         }
         std::thread::sleep(RETRY_AFTER);
-        self.client = Client::leader(self.bootstrap)?;
+        self.client = Client::leader_within(self.bootstrap, retries_for)?;
         Ok(())
     }
 

@@ -3,12 +3,12 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::print::{Format, Reply, plain, table};
+use super::print::{Format, Reply, plain, sections, table};
 use super::{Flags, NOT_DELETED, confirm, list};
 use crate::cli::output::warn;
 use crate::cli::security::acl::{AclCommand, Selection, rows};
 use crate::cli::security::named;
-use crate::types::acl::{Operation, PatternType};
+use crate::types::acl::{Operation, PatternType, Permission};
 
 const HEAD: &str = "PRINCIPAL HOST RESOURCE-TYPE RESOURCE-NAME RESOURCE-PATTERN-TYPE OPERATION PERMISSION ERROR";
 const FIELDS: [&str; 7] =
@@ -24,7 +24,10 @@ pub(super) enum Command {
         #[command(flatten)]
         filter: Filter,
         #[command(flatten)]
-        format: Format,
+        report: Report,
+        /// All ACLs are those of kafka; the registry has none of its own.
+        #[arg(long, value_delimiter = ',', value_parser = ["kafka", "registry"], default_value = "kafka")]
+        subsystem: Vec<String>,
     },
     /// Deletes the ACLs that match the flags. It needs a principal or a resource.
     Delete {
@@ -36,7 +39,18 @@ pub(super) enum Command {
         /// Do not ask before deleting.
         #[arg(long)]
         no_confirm: bool,
+        #[command(flatten)]
+        report: Report,
     },
+}
+
+#[derive(Args)]
+pub(super) struct Report {
+    /// Print the filters that the flags stand for too.
+    #[arg(long, short = 'f')]
+    print_filters: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 #[derive(Args)]
@@ -45,13 +59,13 @@ pub(super) struct Filter {
     #[arg(long)]
     allow_principal: Vec<String>,
     /// The hosts from which --allow-principal is allowed [default: all]
-    #[arg(long, requires = "allow_principal")]
+    #[arg(long)]
     allow_host: Vec<String>,
     /// Principals to deny.
     #[arg(long)]
     deny_principal: Vec<String>,
     /// The hosts from which --deny-principal is denied [default: all]
-    #[arg(long, requires = "deny_principal")]
+    #[arg(long)]
     deny_host: Vec<String>,
     /// Operations, such as all, read, write or describe_configs.
     #[arg(long)]
@@ -68,24 +82,32 @@ pub(super) struct Filter {
     /// The cluster.
     #[arg(long)]
     cluster: bool,
-    /// literal, prefixed or any. An ACL is created as literal unless this says prefixed.
-    #[arg(long, default_value = "any")]
+    /// literal, prefixed, any, or match for all that cover the names. A new ACL is literal unless this says prefixed.
+    #[arg(long, alias = "name-pattern", default_value = "any")]
     resource_pattern_type: String,
 }
 
 impl Filter {
+    fn is_covering(&self) -> bool {
+        self.resource_pattern_type.eq_ignore_ascii_case("match")
+    }
+
     /// Returns one selection for the allowed and one for the denied principals, because each has its own hosts.
     fn selections(&self) -> Result<Vec<Selection>, String> {
         let is_named = |word: &&String| !word.eq_ignore_ascii_case("any");
         let operation =
             |word: &String| named(word, Operation::ALL, Operation::name).map_err(|why| format!("{word}: {why}"));
         let operation = list(&self.operation)?.iter().filter(is_named).map(operation).collect::<Result<Vec<_>, _>>()?;
-        let pattern = Some(&self.resource_pattern_type).filter(is_named).map(|word| {
+        let pattern = Some(&self.resource_pattern_type).filter(is_named).filter(|_| !self.is_covering()).map(|word| {
             named(word, PatternType::ALL, PatternType::name)
-                .map_err(|why| format!("--resource-pattern-type: {why}, any"))
+                .map_err(|why| format!("--resource-pattern-type: {why}, any, match"))
         });
         let resource_pattern_type = pattern.transpose()?;
-        let selection = |allow: &[String], deny: &[String], host: &[String]| {
+        let has_principals = !(self.allow_principal.is_empty() && self.deny_principal.is_empty());
+        let selection = |allow: &[String], deny: &[String], host: &[String], permission: Permission| {
+            if has_principals && allow.is_empty() && deny.is_empty() {
+                return Err(format!("--{0}-host needs --{0}-principal", permission.name()));
+            }
             Ok(Selection {
                 allow_principal: principals(allow)?,
                 deny_principal: principals(deny)?,
@@ -96,11 +118,14 @@ impl Filter {
                 transactional_id: list(&self.transactional_id)?,
                 cluster: self.cluster,
                 resource_pattern_type,
+                is_covering: self.is_covering(),
+                permission: (!host.is_empty()).then_some(permission),
             })
         };
-        let denied = (!self.deny_principal.is_empty()).then(|| selection(&[], &self.deny_principal, &self.deny_host));
-        let allowed = (!self.allow_principal.is_empty() || denied.is_none())
-            .then(|| selection(&self.allow_principal, &[], &self.allow_host));
+        let denied = (!self.deny_principal.is_empty() || !self.deny_host.is_empty())
+            .then(|| selection(&[], &self.deny_principal, &self.deny_host, Permission::Deny));
+        let allowed = (!self.allow_principal.is_empty() || !self.allow_host.is_empty() || denied.is_none())
+            .then(|| selection(&self.allow_principal, &[], &self.allow_host, Permission::Allow));
         // Denials come first, so that no client is let in between the two requests.
         denied.into_iter().chain(allowed).collect()
     }
@@ -133,18 +158,39 @@ fn text(acls: &[[String; 7]]) -> String {
     table(HEAD, acls.iter().map(|acl| acl.iter().map(String::as_str).chain([""]).collect()))
 }
 
+impl Report {
+    /// Formats the `matches` or the `deletions`. All rows but the matches have a field for an error's message.
+    fn of(&self, filter: &Filter, title: &str, acls: &[[String; 7]]) -> Result<String, String> {
+        let objects = |acls: &[[String; 7]], has_message: bool| {
+            let object = |acl: &[String; 7]| {
+                let fields = FIELDS.into_iter().zip(acl.iter().map(String::as_str));
+                fields.chain(has_message.then_some(("message", ""))).collect::<Value>()
+            };
+            acls.iter().map(object).collect::<Value>()
+        };
+        let filters = self.print_filters.then(|| filter.each(|selection| Ok(selection.filter_rows()))).transpose()?;
+        let mut data = json!({ title: objects(acls, title != "matches") });
+        if let Some(filters) = &filters {
+            data["filters"] = objects(filters, true);
+        }
+        let title = title.to_ascii_uppercase();
+        let all = sections(&[("FILTERS", filters.as_deref().map(text)), (title.as_str(), Some(text(acls)))]);
+        Ok(self.format.choose(all, &data))
+    }
+}
+
 pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
     let at = flags.kafka()?;
     let list = |selection| rows(&at, &AclCommand::List(selection));
     let text = match command {
+        Command::Create(filter) if filter.is_covering() => return Err("a new ACL is literal or prefixed".to_owned()),
         Command::Create(filter) => text(&filter.each(|selection| rows(&at, &AclCommand::Create(selection)))?),
-        Command::List { filter, format } => {
-            let acls = filter.each(list)?;
-            let object = |acl: &[String; 7]| FIELDS.into_iter().zip(acl.iter().map(String::as_str)).collect::<Value>();
-            format.choose(text(&acls), &json!({ "matches": acls.iter().map(object).collect::<Value>() }))
+        Command::List { filter, report, subsystem } => {
+            let acls = if subsystem.iter().any(|name| name == "kafka") { filter.each(list)? } else { Vec::new() };
+            report.of(&filter, "matches", &acls)?
         }
-        Command::Delete { filter, dry: true, .. } => text(&filter.each(list)?),
-        Command::Delete { filter, no_confirm, .. } => {
+        Command::Delete { filter, dry: true, report, .. } => report.of(&filter, "matches", &filter.each(list)?)?,
+        Command::Delete { filter, no_confirm, report, .. } => {
             if !no_confirm {
                 confirm(&format!("{}\nDelete these ACLs?", text(&filter.each(list)?)), NOT_DELETED)?;
             }
@@ -153,7 +199,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
                 true => Ok(Vec::new()),
                 false => rows(&at, &AclCommand::Delete(selection)),
             };
-            text(&filter.each(delete)?)
+            report.of(&filter, "deletions", &filter.each(delete)?)?
         }
     };
     Ok(text.into())

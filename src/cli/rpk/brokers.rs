@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Flags;
 use super::admin::{Admin, escaped};
-use super::print::table;
+use super::print::{Format, table};
 use crate::cli::output::warn;
 
 const DRAINS_WITHIN: Duration = Duration::from_secs(30);
@@ -43,6 +43,12 @@ pub(super) enum Brokers {
     DecommissionStatus {
         /// The node's id.
         id: u64,
+        /// Has no effect, because no partition has to move.
+        #[arg(long, short)]
+        detailed: bool,
+        /// Has no effect either.
+        #[arg(long, short = 'H')]
+        human_readable: bool,
     },
 }
 
@@ -65,6 +71,7 @@ pub(super) enum Config {
     #[command(subcommand)]
     LogLevel(LogLevel),
     /// Prints the cluster-wide settings that a node uses, as JSON.
+    #[command(aliases = ["dump", "list", "ls", "display"])]
     Print {
         /// The node's admin address, or its index among the admin addresses [default: the first that answers]
         #[arg(long)]
@@ -107,7 +114,7 @@ pub(super) enum Maintenance {
         id: u64,
     },
     /// Shows which node is in maintenance.
-    Status,
+    Status(Format),
 }
 
 pub(super) fn run(flags: &Flags, command: Command) -> Result<String, String> {
@@ -130,7 +137,7 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<String, String> {
         Command::Brokers(Brokers::Decommission { id, .. }) => {
             admin.get(&format!("/v1/brokers/{id}")).and_then(|_| gone(id, "PUT"))
         }
-        Command::Brokers(Brokers::DecommissionStatus { id }) => gone(id, "GET"),
+        Command::Brokers(Brokers::DecommissionStatus { id, .. }) => gone(id, "GET"),
         Command::Partitions(Partitions::List { id, leader_only }) => {
             admin.get(&format!("/v1/brokers/{id}"))?;
             let all =
@@ -154,13 +161,14 @@ pub(super) fn maintenance(admin: &Admin, command: &Maintenance) -> Result<String
     let (id, method, done, wait) = match *command {
         Maintenance::Enable { id, wait } => (id, "PUT", "enabled", wait),
         Maintenance::Disable { id } => (id, "DELETE", "disabled", false),
-        Maintenance::Status => {
+        Maintenance::Status(format) => {
             let fields = ["draining", "finished", "errors", "partitions", "eligible", "transferring", "failed"];
             let row = |of: Value| {
                 [&of["node_id"]].into_iter().chain(fields.map(|it| &of["maintenance_status"][it])).cloned().collect()
             };
             let head = "NODE-ID ENABLED FINISHED ERRORS PARTITIONS ELIGIBLE TRANSFERRING FAILED";
-            return Ok(table(head, admin.list("/v1/brokers")?.into_iter().map(row)));
+            let rows = admin.list("/v1/brokers")?.into_iter().map(row).collect();
+            return Ok(format.table(head, &head.to_ascii_lowercase().replace('-', "_"), rows));
         }
     };
     admin.request(method, &format!("/v1/brokers/{id}/maintenance"), None)?;

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use kafka_protocol::messages::MetadataResponse;
 use serde_json::{Value, json};
 
 use super::admin::Admin;
-use super::print::{Format, Reply, plain, section, sections, table};
-use super::{Flags, brokers, cluster_config, partitions, quotas, topic, txn};
+use super::print::{Format, Reply, check, plain, section, sections, table};
+use super::topic_views::{self, name_of, node_ids, replica_count};
+use super::{Flags, Formatted, brokers, cluster_config, partitions, quotas, txn};
 use crate::cli::client::Client;
 use crate::cli::output::write_stdout;
 use crate::config::escape;
@@ -29,6 +31,9 @@ pub(super) enum Command {
     /// Keeps a node from leading while it is restarted.
     #[command(subcommand)]
     Maintenance(brokers::Maintenance),
+    /// Lists and decommissions nodes.
+    #[command(subcommand)]
+    Brokers(brokers::Brokers),
     /// Lists partitions.
     #[command(subcommand)]
     Partitions(partitions::Command),
@@ -36,11 +41,11 @@ pub(super) enum Command {
     #[command(subcommand)]
     Logdirs(partitions::LogDirs),
     /// Shows and changes client quotas.
-    #[command(subcommand, alias = "quota")]
-    Quotas(quotas::Command),
+    #[command(alias = "quota")]
+    Quotas(Formatted<quotas::Command>),
     /// Shows transactions and producers.
-    #[command(subcommand, alias = "transaction")]
-    Txn(txn::Command),
+    #[command(alias = "transaction")]
+    Txn(Formatted<txn::Command>),
 }
 
 #[derive(Args)]
@@ -66,11 +71,16 @@ pub(super) struct Info {
     #[arg(long, short = 'b')]
     print_brokers: bool,
     /// Print the topics.
-    #[arg(long, short = 't', short_alias = 'i', alias = "print-internal-topics")]
+    #[arg(long, short = 't')]
     print_topics: bool,
     /// Print the topics with their partitions.
     #[arg(long, short = 'd')]
     print_detailed_topics: bool,
+    /// Print the topics, including the internal one.
+    #[arg(long, short = 'i')]
+    print_internal_topics: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
@@ -78,10 +88,13 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         Command::Health(args) => health(&Admin::new(flags)?, &args),
         Command::Info(args) => info(&flags.kafka()?, &args).map(Reply::from),
         Command::Maintenance(command) => brokers::maintenance(&Admin::new(flags)?, &command).map(Reply::from),
+        Command::Brokers(command) => brokers::run(flags, brokers::Command::Brokers(command)).map(Reply::from),
         Command::Partitions(command) => partitions::run(&Admin::new(flags)?, command).map(Reply::from),
         Command::Logdirs(command) => partitions::log_dirs(&flags.kafka()?, command),
-        Command::Quotas(command) => quotas::run(&mut Client::leader(&flags.kafka()?)?, command).map(Reply::from),
-        Command::Txn(command) => txn::run(&mut Client::leader(&flags.kafka()?)?, command).map(Reply::from),
+        Command::Quotas(it) => {
+            quotas::run(&mut Client::leader(&flags.kafka()?)?, it.format, it.command).map(Reply::from)
+        }
+        Command::Txn(it) => txn::run(&mut Client::leader(&flags.kafka()?)?, it.format, it.command).map(Reply::from),
         Command::Config(command) => cluster_config::run(&Admin::new(flags)?, command).map(Reply::from),
     }
 }
@@ -89,7 +102,12 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
 fn health(admin: &Admin, args: &Health) -> Result<Reply, String> {
     let mut printed = String::new();
     loop {
-        let overview = admin.get("/v1/cluster/health_overview")?;
+        let mut overview = admin.get("/v1/cluster/health_overview")?;
+        if let Some(fields) = overview.as_object_mut() {
+            let full = fields.get("nodes_with_full_disk").cloned().unwrap_or(json!([]));
+            fields.entry("high_disk_usage_nodes").or_insert(full);
+            fields.entry("nodes_in_recovery_mode").or_insert(json!([]));
+        }
         let (text, is_healthy) =
             (args.format.choose(health_text(&overview), &overview), overview["is_healthy"] == true);
         if if args.exit_when_healthy { is_healthy } else { !args.watch } {
@@ -111,6 +129,8 @@ fn health_text(overview: &Value) -> String {
         json!(["Controller ID:", overview["controller_id"]]),
         json!(["All nodes:", overview["all_nodes"]]),
         json!(["Nodes down:", overview["nodes_down"]]),
+        json!(["Nodes in recovery mode:", overview["nodes_in_recovery_mode"]]),
+        json!(["Nodes with high disk usage:", overview["high_disk_usage_nodes"]]),
         json!([counted("Leaderless", "leaderless_count"), overview["leaderless_partitions"]]),
         json!([counted("Under-replicated", "under_replicated_count"), overview["under_replicated_partitions"]]),
     ];
@@ -119,22 +139,57 @@ fn health_text(overview: &Value) -> String {
 
 fn info(at: &str, args: &Info) -> Result<String, String> {
     let names = (!args.topics.is_empty()).then(|| args.topics.iter().map(String::as_str).collect());
-    let metadata = Client::connect(at)?.metadata(names)?;
+    let mut metadata = Client::connect(at)?.metadata(names)?;
+    metadata.topics = topic_views::checked(std::mem::take(&mut metadata.topics))?;
+    metadata.brokers.sort_by_key(|broker| broker.node_id.0);
+    if !args.format.is_text() {
+        return Ok(args.format.choose(String::new(), &info_data(&metadata)));
+    }
     let has_racks = metadata.brokers.iter().any(|broker| broker.rack.is_some());
     let brokers = metadata.brokers.iter().map(|broker| {
         let id = format!("{}{}", broker.node_id.0, if broker.node_id == metadata.controller_id { "*" } else { "" });
         let mut row = vec![json!(id), json!(broker.host.as_str()), json!(broker.port)];
-        row.extend(has_racks.then(|| json!(broker.rack.as_deref())));
+        row.extend(has_racks.then(|| json!(broker.rack.as_deref().unwrap_or_default())));
         row.into()
     });
     let brokers = table(if has_racks { "ID HOST PORT RACK" } else { "ID HOST PORT" }, brokers);
-    let topics = topic::overview(&topic::summaries(&metadata)?, args.print_detailed_topics);
     let is_all = !(args.print_cluster || args.print_brokers || args.print_topics);
-    let wants_topics = is_all || args.print_topics || args.print_detailed_topics || !args.topics.is_empty();
+    let with_internal = is_all || args.print_internal_topics;
+    let wants_topics = with_internal || args.print_topics || args.print_detailed_topics || !args.topics.is_empty();
+    metadata.topics.retain(|topic| with_internal || !topic.is_internal);
+    let topics = topic_views::overview(&metadata.topics, args.print_detailed_topics);
     let id = format!("{}\n", metadata.cluster_id.as_deref().unwrap_or_default());
     Ok(sections(&[
         ("CLUSTER", (is_all || args.print_cluster).then_some(id)),
         ("BROKERS", (is_all || args.print_brokers).then_some(brokers)),
         ("TOPICS", (wants_topics && !metadata.topics.is_empty()).then_some(topics)),
     ]))
+}
+
+fn info_data(metadata: &MetadataResponse) -> Value {
+    let without_nulls = |mut object: Value| {
+        object.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
+        object
+    };
+    let brokers = metadata
+        .brokers
+        .iter()
+        .map(|it| json!({ "id": it.node_id.0, "host": it.host.as_str(), "port": it.port, "rack": it.rack.as_deref() }));
+    let topics = metadata.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|of| {
+            json!({
+                "partition": of.partition_index, "leader": of.leader_id.0, "leader_epoch": of.leader_epoch,
+                "replicas": node_ids(&of.replica_nodes), "error": check(of.error_code, None).err(),
+                "offline_replicas": Some(node_ids(&of.offline_replicas)).filter(|ids| !ids.is_empty()),
+            })
+        });
+        json!({
+            "name": name_of(topic), "is_internal": topic.is_internal, "partition_count": topic.partitions.len(),
+            "replicas_count": replica_count(topic), "partitions": partitions.map(without_nulls).collect::<Value>(),
+        })
+    });
+    json!({
+        "cluster_name": metadata.cluster_id.as_deref(), "controller_id": metadata.controller_id.0,
+        "brokers": brokers.map(without_nulls).collect::<Value>(), "topics": topics.collect::<Value>(),
+    })
 }

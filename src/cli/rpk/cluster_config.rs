@@ -1,13 +1,14 @@
 //! `rpk cluster config`, on the admin API's `/v1/cluster_config`.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::{Map, Value, json};
 
 use super::admin::{Admin, escaped};
-use super::print::{plain, table};
-use super::{assignments, yaml};
+use super::print::{Format, plain, table};
+use super::{assignments, duration, yaml};
 
 const PATH: &str = "/v1/cluster_config";
 /// Belongs to one cluster, so it is neither exported nor imported.
@@ -21,6 +22,14 @@ pub(super) enum Command {
         /// The property's name.
         key: String,
     },
+    /// Prints the properties with their values.
+    List {
+        /// Only those whose names contain a match of this regular expression.
+        #[arg(long, value_parser = regex::Regex::new)]
+        filter: Option<regex::Regex>,
+        #[command(flatten)]
+        format: Format,
+    },
     /// Sets properties. An empty value restores the default.
     Set {
         /// KEY VALUE, or one or more KEY=VALUE.
@@ -29,9 +38,12 @@ pub(super) enum Command {
         /// Do not ask for confirmation, which this command never does.
         #[arg(long)]
         no_confirm: bool,
+        /// Has no effect: rpk uses it only for Redpanda Cloud.
+        #[arg(long, value_parser = duration)]
+        timeout: Option<Duration>,
     },
     /// Shows which version of the settings each node has.
-    Status,
+    Status(Format),
     /// Writes all properties to a YAML file.
     Export {
         /// The file.
@@ -56,10 +68,20 @@ pub(super) fn run(admin: &Admin, command: Command) -> Result<String, String> {
     match command {
         Command::Get { key } => get(admin, &key).map(|value| yaml::format(&value)),
         Command::Set { words, .. } => set(admin, &words),
-        Command::Status => {
+        Command::List { filter, format } => {
+            let mut all = properties(admin, true)?;
+            all.retain(|key, _| filter.as_ref().is_none_or(|filter| filter.is_match(key)));
+            Ok(format.choose(table("PROPERTY VALUE", all.iter().map(|pair| json!(pair))), &all.into()))
+        }
+        Command::Status(format) => {
             let row =
                 |of: &Value| json!([of["node_id"], of["config_version"], of["restart"], of["invalid"], of["unknown"]]);
-            Ok(table("NODE CONFIG-VERSION NEEDS-RESTART INVALID UNKNOWN", status(admin)?.iter().map(row)))
+            let (fields, rows) = ("node config_version needs_restart invalid unknown", status(admin)?);
+            Ok(format.table(
+                "NODE CONFIG-VERSION NEEDS-RESTART INVALID UNKNOWN",
+                fields,
+                rows.iter().map(row).collect(),
+            ))
         }
         Command::Export { filename, .. } => {
             yaml::write(&filename, properties(admin, true)?)?;

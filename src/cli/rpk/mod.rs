@@ -19,6 +19,7 @@ mod quotas;
 mod records;
 mod registry;
 mod topic;
+mod topic_views;
 mod txn;
 mod user;
 
@@ -26,9 +27,10 @@ use std::ffi::OsString;
 use std::io::{BufRead, Read};
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::error::{ContextKind, ErrorKind};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::output::{Output, end, write_stderr};
 use super::yaml;
@@ -60,7 +62,7 @@ enum Command {
     #[command(subcommand, alias = "g")]
     Group(group::Command),
     /// Manages the subjects and schemas of the schema registry.
-    #[command(alias = "sr", mut_arg("format", |flag| flag.global(true)))]
+    #[command(alias = "sr")]
     Registry {
         #[command(flatten)]
         format: print::Format,
@@ -82,11 +84,19 @@ enum Command {
     Version,
 }
 
+// Commands whose `--format` may also come before them. A doc comment would replace their parent's help text.
+#[derive(Args)]
+struct Formatted<T: Subcommand> {
+    #[command(flatten)]
+    format: print::Format,
+    #[command(subcommand)]
+    command: T,
+}
+
 #[derive(Subcommand)]
 enum Security {
     /// Lists, creates and deletes users, and changes their passwords.
-    #[command(subcommand)]
-    User(user::Command),
+    User(Formatted<user::Command>),
     /// Lists, creates and deletes ACLs.
     #[command(subcommand)]
     Acl(acl::Command),
@@ -95,8 +105,7 @@ enum Security {
 #[derive(Subcommand)]
 enum OlderSecurity {
     /// Lists, creates and deletes users, and changes their passwords.
-    #[command(subcommand)]
-    User(user::Command),
+    User(Formatted<user::Command>),
     #[command(flatten)]
     Acl(acl::Command),
 }
@@ -127,8 +136,8 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
         Command::Cluster(command) => cluster::run(&flags, command),
         Command::Topic(command) => topic::run(&flags, command),
         Command::Group(command) => group::run(&flags, command),
-        Command::Security(Security::User(command)) | Command::Acl(OlderSecurity::User(command)) => {
-            user::run(&flags, command)
+        Command::Security(Security::User(it)) | Command::Acl(OlderSecurity::User(it)) => {
+            user::run(&flags, it.format, it.command)
         }
         Command::Security(Security::Acl(command)) | Command::Acl(OlderSecurity::Acl(command)) => {
             acl::run(&flags, command)
@@ -142,7 +151,7 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
             let printed = end(Ok(Output::Text(text)), false);
             if code == 0 { printed } else { ExitCode::from(code) }
         }
-        Err(error) => end(Err(error), false),
+        Err(error) => end(Err(print::respelled(&error)), false),
     }
 }
 
@@ -152,8 +161,28 @@ pub(super) fn matches(words: Vec<OsString>) -> Result<clap::ArgMatches, clap::Er
     super::examples::add(profile::with_options(Rpk::command())).try_get_matches_from(typed)
 }
 
-fn parse(words: Vec<OsString>) -> Result<Rpk, clap::Error> {
-    let matches = matches(words)?;
+/// Rewrites the `--switch=true` or `--switch=false` that an error is about. rpk takes these for every switch.
+fn rewrite_switch(words: &mut Vec<OsString>, error: &clap::Error) -> Option<()> {
+    let flag = error.get(ContextKind::InvalidArg).filter(|_| error.kind() == ErrorKind::TooManyValues)?.to_string();
+    let value = error.get(ContextKind::InvalidValue)?.to_string();
+    let at = words.iter().position(|word| word.to_str() == Some(format!("{flag}={value}").as_str()))?;
+    let mut before: Vec<OsString> = words[..at].to_vec();
+    match &*value.to_ascii_lowercase() {
+        "true" | "t" | "1" => before.push(flag.into()),
+        "false" | "f" | "0" => before.retain(|word| word.to_str() != Some(flag.as_str())),
+        _ => return None,
+    }
+    words.splice(..=at, before);
+    Some(())
+}
+
+fn parse(mut words: Vec<OsString>) -> Result<Rpk, clap::Error> {
+    let matches = loop {
+        match matches(words.clone()) {
+            Ok(matches) => break matches,
+            Err(error) => rewrite_switch(&mut words, &error).ok_or(error)?,
+        }
+    };
     let mut line = Rpk::from_arg_matches(&matches)?;
     line.flags.add_options(&matches);
     Ok(line)
@@ -168,8 +197,14 @@ fn refuse(error: &clap::Error) -> ExitCode {
         _ => None,
     };
     if let Some(word) = unknown.map(ToString::to_string) {
-        let is_for_records = matches!(&*word, "--schema-id" | "--schema-key-id");
-        let why = if is_for_records { ": it does not encode records with schemas" } else { "" };
+        let why = match &*word {
+            "--schema-id" | "--schema-key-id" | "--schema-type" | "--schema-key-type" => {
+                ": it does not encode records with schemas"
+            }
+            "--allow-role" | "--deny-role" | "role" => ": there are no roles",
+            "--registry-subject" | "--registry-global" => ": the ACLs of a subject are those of its topic",
+            _ => "",
+        };
         let usage = error.get(ContextKind::Usage).map(ToString::to_string).unwrap_or_default();
         write_stderr(&format!(
             "katomic: `{word}` is not supported by Katomic's rpk{why}\n\n{usage}\n\n--help lists what is supported.\n"
@@ -184,6 +219,35 @@ fn refuse(error: &clap::Error) -> ExitCode {
 fn key_and_value(typed: &str) -> Result<(String, String), String> {
     let (key, value) = typed.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+/// Parses a topic's setting or a header: `KEY=VALUE` or `KEY:VALUE`, without the spaces around either part.
+fn pair(typed: &str) -> Result<(String, String), String> {
+    let (key, value) = typed.split_once(['=', ':']).ok_or("expected KEY=VALUE")?;
+    Ok((key.trim().to_owned(), value.trim().to_owned()))
+}
+
+/// Parses a duration of Go, such as `1m30s` or `0.5s`.
+fn duration(typed: &str) -> Result<Duration, &'static str> {
+    const EXPECTED: &str = "expected a duration such as 500ms, 1.5s or 2m";
+    const UNITS: [(&str, f64); 7] =
+        [("ns", 1e-9), ("us", 1e-6), ("µs", 1e-6), ("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3_600.0)];
+    let (mut rest, mut seconds) = (if typed == "0" { "0s" } else { typed }, 0.0);
+    loop {
+        let (number, after) = rest.split_at(rest.find(|it: char| !it.is_ascii_digit() && it != '.').ok_or(EXPECTED)?);
+        let (unit, factor) = UNITS.into_iter().find(|unit| after.starts_with(unit.0)).ok_or(EXPECTED)?;
+        seconds += factor * number.parse::<f64>().map_err(|_| EXPECTED)?;
+        rest = &after[unit.len()..];
+        if rest.is_empty() {
+            return Duration::try_from_secs_f64(seconds).map_err(|_| EXPECTED);
+        }
+    }
+}
+
+fn sorted(mut names: Vec<String>) -> Vec<String> {
+    names.sort_unstable();
+    names.dedup();
+    names
 }
 
 /// Parses the arguments of a `set` command: `KEY VALUE`, or any number of `KEY=VALUE`.

@@ -32,8 +32,8 @@ pub(super) enum Command {
     },
     /// Changes nothing, because Katomic needs no tuning of the machine.
     Tune {
-        /// The tuners, or all.
-        #[arg(required = true)]
+        /// The tuners, or all, and their flags.
+        #[arg(required = true, allow_hyphen_values = true)]
         tuners: Vec<String>,
     },
 }

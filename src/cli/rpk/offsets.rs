@@ -8,10 +8,11 @@ use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartiti
 use kafka_protocol::messages::{DeleteRecordsRequest, OffsetDeleteRequest};
 use serde_json::{Value, json};
 
-use super::print::{Reply, check, plain, table};
+use super::print::{Format, Reply, check, plain, table};
 use super::{NOT_DELETED, confirm, records, yaml};
 use crate::cli::client::{Client, EARLIEST, offsets, text, topic_name};
 use crate::cli::group::{self, Committed, ResetArgs, share};
+use crate::cli::output::warn;
 use crate::cli::records::position::Position;
 use crate::config::file;
 
@@ -37,6 +38,8 @@ pub(super) struct Seek {
     /// Allow topics in which the group has no offsets yet.
     #[arg(long)]
     allow_new_topics: bool,
+    #[command(flatten)]
+    format: Format,
 }
 
 #[derive(Args)]
@@ -49,21 +52,23 @@ pub(super) struct Delete {
     /// A file with lines of TOPIC PARTITION.
     #[arg(long, short, value_name = "FILE", conflicts_with = "topic")]
     from_file: Option<PathBuf>,
+    #[command(flatten)]
+    format: Format,
 }
 
 #[derive(Args)]
 pub(super) struct Trim {
     /// The topic.
-    #[arg(required_unless_present = "from_file", requires = "offset")]
+    #[arg(required_unless_present = "from_file")]
     topic: Option<String>,
     /// The first offset to keep: a number, end, or @TIME.
-    #[arg(long, short, value_parser = first_kept)]
+    #[arg(long, short, value_parser = first_kept, required_unless_present = "from_file")]
     offset: Option<Position>,
     /// Only these partitions.
     #[arg(long, short, value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// A file with lines of TOPIC PARTITION OFFSET.
-    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["topic", "offset", "partitions"])]
+    /// A file with lines of TOPIC PARTITION OFFSET, or of PARTITION OFFSET for the given topic.
+    #[arg(long, short, value_name = "FILE", conflicts_with_all = ["offset", "partitions"])]
     from_file: Option<PathBuf>,
     /// Do not ask before deleting.
     #[arg(long)]
@@ -74,6 +79,10 @@ fn position(typed: &str) -> Result<Position, String> {
     const NANOSECOND_DIGITS: usize = 19;
     match typed {
         "start" | "end" => Position::parse(typed),
+        // Microseconds would be a time after all records, and an offset a time before them.
+        _ if typed.parse::<u64>().is_ok() && ![9, 10, 13, NANOSECOND_DIGITS].contains(&typed.len()) => {
+            Err("expected a time since 1970 in seconds, milliseconds or nanoseconds".to_owned())
+        }
         _ if typed.len() == NANOSECOND_DIGITS => {
             typed.parse().map(|ns: i64| Position::Time(ns / 1_000_000)).map_err(|error| error.to_string())
         }
@@ -84,23 +93,33 @@ fn position(typed: &str) -> Result<Position, String> {
 
 fn first_kept(typed: &str) -> Result<Position, String> {
     match typed.strip_prefix('@') {
-        // Microseconds would be a time far ahead, before which all records are.
-        Some(time) if time.parse::<u64>().is_ok() && ![9, 10, 13, 19].contains(&time.len()) => {
-            Err("expected a time since 1970 in seconds, milliseconds or nanoseconds".to_owned())
-        }
         Some(time) => position(time),
         None => Position::parse(typed),
     }
 }
 
 /// Reads partitions, with their offsets if `fields` names those: lines of words, or a list of objects in JSON or YAML.
-fn read(path: &Path, fields: &[&str]) -> Result<Committed, String> {
+/// With a `topic`, the entries may leave it out, and must not name another.
+fn read(path: &Path, fields: &[&str], topic: Option<&str>) -> Result<Committed, String> {
     let failed = |why: String| format!("{}: {why}", path.display());
     let content = file::read_text(path).map_err(|error| failed(error.to_string()))?;
-    let rows: Vec<Vec<String>> = match yaml::parse(&content) {
-        Ok(Value::Array(all)) => all.iter().map(|of| fields.iter().map(|field| plain(&of[field])).collect()).collect(),
+    let mut rows: Vec<Vec<String>> = match yaml::parse(&content) {
+        Ok(Value::Array(all)) => {
+            let word = |of: &Value, field: &str| match topic {
+                Some(topic) if field == "topic" && of[field].is_null() => topic.to_owned(),
+                _ => plain(&of[field]),
+            };
+            all.iter().map(|of| fields.iter().map(|field| word(of, field)).collect()).collect()
+        }
         _ => content.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect(),
     };
+    for (words, topic) in rows.iter_mut().filter(|words| !words.is_empty()).zip(topic.iter().cycle()) {
+        if words.len() < fields.len() {
+            words.insert(0, (*topic).to_owned());
+        } else if words[0] != *topic {
+            return Err(failed(format!("it names the topic {}, and the command {topic}", words[0])));
+        }
+    }
     let mut all = Committed::new();
     for (number, words) in (1..).zip(&rows).filter(|(_, words)| !words.is_empty()) {
         let offset = words.get(2).map_or(Some(0), |word| word.parse().ok().filter(|offset| *offset >= 0));
@@ -120,7 +139,8 @@ const WITH_OFFSET: [&str; 3] = ["topic", "partition", "offset"];
 impl Seek {
     pub fn run(self, client: &mut Client) -> Result<String, String> {
         const HEAD: &str = "TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET";
-        let Self { group, topics, allow_new_topics: create, .. } = self;
+        let Self { group, topics, allow_new_topics: create, format, .. } = self;
+        let shown = |rows: Vec<Value>| format.table(HEAD, "topic partition prior_offset current_offset", rows);
         let before = group::positions(client, &group)?;
         if let Some(to) = self.to {
             let is_new = |topic: &&String| before.keys().all(|(known, _)| known != *topic);
@@ -128,6 +148,10 @@ impl Seek {
                 return Err(format!("group {group} has no offsets in {new}; --allow-new-topics adds them"));
             }
             let all_topics = topics.is_empty();
+            if all_topics && before.is_empty() {
+                warn(&format!("group {group} has no offsets; --topics and --allow-new-topics add some"));
+                return Ok(shown(Vec::new()));
+            }
             let args = ResetArgs {
                 group,
                 topic: topics,
@@ -140,22 +164,23 @@ impl Seek {
             };
             let row =
                 |of: Value| json!([of["topic"], of["partition"], of["before"].as_i64().unwrap_or(-1), of["after"]]);
-            return Ok(table(HEAD, group::reset(client, &args)?.into_iter().map(row)));
+            return Ok(shown(group::reset(client, &args)?.into_iter().map(row).collect()));
         }
         let mut after = match self.to_file {
-            Some(path) => read(&path, &WITH_OFFSET)?,
+            Some(path) => read(&path, &WITH_OFFSET, None)?,
             None => group::positions(client, &self.to_group.unwrap_or_default())?,
         };
         after.retain(|(topic, _), _| topics.is_empty() || topics.contains(topic));
         after.first_key_value().ok_or("that group or file has no offsets for these topics")?;
         group::seek(client, &group, &after)?;
-        Ok(table(HEAD, after.iter().map(|(of, offset)| json!([of.0, of.1, before.get(of).unwrap_or(&-1), offset]))))
+        Ok(shown(after.iter().map(|(of, offset)| json!([of.0, of.1, before.get(of).unwrap_or(&-1), offset])).collect()))
     }
 }
 
 impl Delete {
     pub fn run(self, client: &mut Client) -> Result<Reply, String> {
-        let mut all = self.from_file.map(|path| read(&path, &WITH_OFFSET[..2])).transpose()?.unwrap_or_default();
+        const FIELDS: &str = "topic partition status";
+        let mut all = self.from_file.map(|path| read(&path, &WITH_OFFSET[..2], None)).transpose()?.unwrap_or_default();
         for typed in &self.topic {
             let (name, only) = typed.split_once(':').map_or((&**typed, None), |(name, only)| (name, Some(only)));
             let only = only.into_iter().flat_map(|list| list.split(',')).map(|it| it.trim().parse());
@@ -165,7 +190,8 @@ impl Delete {
         if share::find(client, &self.group)?.is_some() {
             all.values_mut().for_each(|start| *start = -1);
             share::set_starts(client, &self.group, &all)?;
-            return Ok(table("", all.keys().map(|of| json!([of.0, of.1, "OK"]))).into());
+            let rows = all.keys().map(|of| json!([of.0, of.1, "OK"])).collect();
+            return Ok(self.format.table("", FIELDS, rows).into());
         }
         let (mut rows, mut code) = (Vec::new(), 0);
         for own in Vec::from_iter(all.keys()).chunk_by(|one, next| one.0 == next.0) {
@@ -186,13 +212,14 @@ impl Delete {
                 ]));
             }
         }
-        Ok(Reply { text: table("", rows), code })
+        Ok(Reply { text: self.format.table("", FIELDS, rows), code })
     }
 }
 
 impl Trim {
     pub fn run(self, client: &mut Client) -> Result<Reply, String> {
-        let mut all = self.from_file.map(|path| read(&path, &WITH_OFFSET)).transpose()?.unwrap_or_default();
+        let in_file = self.from_file.as_ref().map(|path| read(path, &WITH_OFFSET, self.topic.as_deref()));
+        let mut all = in_file.transpose()?.unwrap_or_default();
         if let Some((topic, position)) = self.topic.zip(self.offset) {
             let partitions = client.partitions(&topic, &self.partitions)?;
             let found = partitions.iter().zip(position.find(client, &topic, &partitions)?);
@@ -220,7 +247,12 @@ impl Trim {
             for of in client.request(&request, 2)?.topics.iter().flat_map(|topic| &topic.partitions) {
                 code |= u8::from(of.error_code != 0);
                 let start = (of.error_code == 0).then_some(of.low_watermark);
-                rows.push(json!([name, of.partition_index, start, check(of.error_code, None).err()]));
+                rows.push(json!([
+                    name,
+                    of.partition_index,
+                    start,
+                    check(of.error_code, None).err().unwrap_or_default()
+                ]));
             }
         }
         Ok(Reply { text: table("TOPIC PARTITION NEW-START-OFFSET ERROR", rows), code })

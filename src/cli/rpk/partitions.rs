@@ -47,7 +47,7 @@ pub(super) enum LogDirs {
         #[arg(long, value_delimiter = ',')]
         topics: Vec<String>,
         /// Sum the sizes at this level.
-        #[arg(long, default_value = "partition", value_parser = LEVELS)]
+        #[arg(long, default_value = "partition", value_parser = LEVELS, ignore_case = true)]
         aggregate_into: String,
         /// Print the largest first.
         #[arg(long)]
@@ -55,6 +55,8 @@ pub(super) enum LogDirs {
         /// Print sizes with units.
         #[arg(long, short = 'H')]
         human_readable: bool,
+        #[command(flatten)]
+        format: Format,
     },
 }
 
@@ -68,6 +70,7 @@ pub(super) fn run(admin: &Admin, command: Command) -> Result<String, String> {
     };
     found.retain(|of| partition.is_empty() || partition.iter().any(|id| of["partition_id"] == *id));
     found.retain(|of| node_ids.iter().all(|id| nodes(of).contains(id)));
+    found.sort_by_cached_key(|of| (of["topic"].as_str().map(str::to_owned), of["partition_id"].as_i64()));
     let row = |of: &Value| {
         let replicas: Vec<String> = nodes(of).iter().map(|id| format!("{id}-0")).collect();
         json!([of["ns"], of["topic"], of["partition_id"], of["leader_id"], replicas, of["disabled"]])
@@ -93,17 +96,20 @@ fn sizes(address: &str) -> Result<Vec<(String, String, i32, i64)>, String> {
 
 fn with_unit(bytes: i64) -> String {
     let power = (bytes.max(1).ilog10() / 3).min(4);
-    let number = (bytes as f64 / 1000_f64.powi(power.cast_signed()) * 100.0).round() / 100.0;
+    // Four significant digits.
+    let scale = 10_f64.powi(3 - (bytes.max(1).ilog10() % 3).cast_signed());
+    let number = (bytes as f64 / 1000_f64.powi(power.cast_signed()) * scale).round() / scale;
     format!("{number}{}", ["B", "kB", "MB", "GB", "TB"][power as usize])
 }
 
 pub(super) fn log_dirs(at: &str, command: LogDirs) -> Result<Reply, String> {
-    let LogDirs::Describe { broker, topics, aggregate_into, sort_by_size, human_readable } = command;
+    let LogDirs::Describe { broker, topics, aggregate_into, sort_by_size, human_readable, format } = command;
     let mut metadata = Client::connect(at)?.metadata(Some(topics.iter().map(String::as_str).collect()))?;
-    super::topic::summaries(&metadata)?;
+    super::topic_views::checked(std::mem::take(&mut metadata.topics))?;
     metadata.brokers.retain(|node| broker < 0 || node.node_id.0 == broker);
     metadata.brokers.first().ok_or(format!("there is no node {broker}"))?;
-    let columns = LEVELS.iter().position(|level| *level == aggregate_into).map_or(LEVELS.len(), |at| at + 1);
+    let columns =
+        LEVELS.iter().position(|level| level.eq_ignore_ascii_case(&aggregate_into)).map_or(LEVELS.len(), |at| at + 1);
     let mut rows: Vec<(Vec<Value>, i64, String)> = Vec::new();
     for node in &metadata.brokers {
         let key = |dir: &str, topic: &str, partition| {
@@ -122,11 +128,16 @@ pub(super) fn log_dirs(at: &str, command: LogDirs) -> Result<Reply, String> {
     }
     rows.sort_by_key(|(_, size, _)| if sort_by_size { -size } else { 0 });
     let code = rows.iter().any(|(.., error)| !error.is_empty()).into();
+    let object = |(key, size, error): &(Vec<Value>, i64, String)| {
+        let fields = LEVELS.into_iter().zip(key.iter().cloned()).chain([("size", json!(size))]);
+        fields.chain((!error.is_empty()).then(|| ("error", json!(error)))).collect::<Value>()
+    };
+    let data: Value = rows.iter().map(object).collect();
     let row = |(key, size, error): (Vec<Value>, i64, String)| {
         key.into_iter()
             .chain([if human_readable { with_unit(size).into() } else { size.into() }, error.into()])
             .collect()
     };
     let head = format!("{} SIZE ERROR", LEVELS[..columns].join(" ").to_ascii_uppercase());
-    Ok(Reply { text: table(&head, rows.into_iter().map(row)), code })
+    Ok(Reply { text: format.choose(table(&head, rows.into_iter().map(row)), &data), code })
 }

@@ -6,7 +6,6 @@ use serde_json::{Value, json};
 
 use crate::cli::client::Outcome;
 use crate::cli::output;
-use crate::cli::output::distinct;
 pub(super) use crate::cli::output::plain;
 
 /// What a command prints, and its exit code.
@@ -24,18 +23,29 @@ impl From<String> for Reply {
 #[derive(Args, Clone, Copy)]
 pub(super) struct Format {
     /// How to print the result.
-    #[arg(long, default_value = "text")]
+    #[arg(long, default_value = "text", global = true, ignore_case = true)]
     format: Kind,
 }
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Kind {
+    #[value(alias = "short")]
     Text,
+    #[value(alias = "long")]
+    Wide,
     Json,
     Yaml,
 }
 
 impl Format {
+    pub fn is_text(self) -> bool {
+        matches!(self.format, Kind::Text | Kind::Wide)
+    }
+
+    pub fn is_wide(self) -> bool {
+        self.format == Kind::Wide
+    }
+
     /// Returns a [`table`], or its rows as objects with these space-separated fields.
     pub fn table(self, head: &str, fields: &str, rows: Vec<Value>) -> String {
         let object =
@@ -47,7 +57,7 @@ impl Format {
     /// Returns `text`, or `data` in the format that the flag names.
     pub fn choose(self, text: String, data: &Value) -> String {
         match self.format {
-            Kind::Text => text,
+            Kind::Text | Kind::Wide => text,
             Kind::Json => format!("{data}\n"),
             Kind::Yaml => super::yaml::format(data),
         }
@@ -85,13 +95,37 @@ pub(super) fn check(code: i16, message: Option<&str>) -> Result<(), String> {
     Err(message.filter(|message| !message.is_empty()).map_or(name.clone(), |message| format!("{name}: {message}")))
 }
 
-/// Changes each topic or group, and lists the results. The exit code is 1 if any failed.
-pub(super) fn statuses(noun: &str, names: &[String], mut change: impl FnMut(&str) -> Result<Outcome, String>) -> Reply {
+/// Spells the names of Kafka's errors as rpk does, in a message of the code that it shares with Katomic's commands.
+pub(super) fn respelled(message: &str) -> String {
+    const CODE_MAX: i16 = 200;
+    let word = |word: &str| {
+        let name = word.trim_end_matches([' ', ':', ';', ',']);
+        let is_it = |code: &i16| ResponseError::try_from_code(*code).is_some_and(|error| format!("{error:?}") == name);
+        let found = (-1..=CODE_MAX).find(is_it).and_then(|code| check(code, None).err());
+        found.map_or(word.to_owned(), |spelled| spelled + &word[name.len()..])
+    };
+    message.split_inclusive(' ').map(word).collect()
+}
+
+/// Changes each topic or group, and lists the results. The exit code is 1 if any has an error other than `harmless`.
+pub(super) fn statuses(
+    (format, noun): (Format, &str),
+    names: &[String],
+    harmless: Option<ResponseError>,
+    mut change: impl FnMut(&str) -> Result<Outcome, String>,
+) -> Reply {
     let (mut rows, mut code) = (Vec::new(), 0);
-    for name in distinct(names) {
-        let result = change(name).and_then(|outcome| check(outcome.code, outcome.message.as_deref()));
-        code |= u8::from(result.is_err());
-        rows.push(json!([name, result.err().unwrap_or("OK".to_owned())]));
+    for name in output::distinct(names) {
+        let outcome = change(name).map_err(|why| respelled(&why));
+        let harmless = harmless.filter(|error| outcome.as_ref().is_ok_and(|it| it.code == error.code()));
+        let result = outcome.and_then(|outcome| check(outcome.code, outcome.message.as_deref()));
+        code |= u8::from(result.is_err() && harmless.is_none());
+        let status = match harmless {
+            Some(ResponseError::TopicAlreadyExists) => "OK (topic already exists)".to_owned(),
+            _ => result.err().unwrap_or("OK".to_owned()),
+        };
+        rows.push(json!([name, status]));
     }
-    Reply { text: table(&format!("{noun} STATUS"), rows), code }
+    let fields = format!("{noun} status");
+    Reply { text: format.table(&fields.to_ascii_uppercase(), &fields, rows), code }
 }

@@ -70,6 +70,9 @@ pub(super) struct Flags {
     /// The profile to use [default: the current one]
     #[arg(long, global = true, env = "RPK_PROFILE", value_name = "NAME")]
     profile: Option<String>,
+    /// Take no address or login from rpk.yaml or redpanda.yaml.
+    #[arg(long, global = true)]
+    ignore_profile: bool,
     /// The values of `-X`.
     #[arg(skip)]
     options: Vec<(String, String)>,
@@ -212,13 +215,24 @@ impl Flags {
         login::set(login).map(|()| addresses)
     }
 
-    fn resolve(&self, port: &Port) -> Result<(Vec<String>, Login), String> {
+    /// Returns `redpanda.yaml`, and the profile or section that applies.
+    fn files(&self) -> Result<(Value, Value), String> {
+        if self.ignore_profile {
+            return Ok((Value::Null, Value::Null));
+        }
         let file = Value::from(match (yaml::read(self.file())?, &self.config) {
             (None, Some(path)) => return Err(format!("{}: no such file", path.display())),
             (all, _) => all.unwrap_or_default(),
         });
-        let mut options = self.options(&self.profiles().over(&file["rpk"])?)?;
-        if self.profiles().needs_address()? && port.options.iter().all(|key| !options.contains_key(*key)) {
+        let section = self.profiles().over(&file["rpk"])?;
+        Ok((file, section))
+    }
+
+    fn resolve(&self, port: &Port) -> Result<(Vec<String>, Login), String> {
+        let (file, section) = self.files()?;
+        let mut options = self.options(&section)?;
+        let needs_address = !self.ignore_profile && self.profiles().needs_address()?;
+        if needs_address && port.options.iter().all(|key| !options.contains_key(*key)) {
             return Err("no address is given, and rpk.yaml has globals.no_default_cluster".to_owned());
         }
         let addresses = port.addresses(&options, &file)?;

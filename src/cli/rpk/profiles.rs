@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::print::{plain, table};
+use super::print::{Format, plain, table};
 use super::{assignments, key_and_value, yaml};
 use crate::config::boolean;
 
 /// The format of a new file. rpk reads every version up to its own.
 const VERSION: u8 = 1;
+/// The sections of a profile with addresses and logins.
+const PORTS: [&str; 3] = ["kafka_api", "admin_api", "schema_registry"];
 /// The options of `-X`, and their places in a profile. Those for TLS also exist for the other two ports.
 const PLACES: [(&str, &str); 10] = [
     ("brokers", "kafka_api.brokers"),
@@ -41,6 +43,9 @@ pub(super) enum Command {
         /// Begin with a copy of this profile or YAML file.
         #[arg(long, value_name = "NAME|FILE")]
         from_profile: Option<String>,
+        /// Begin with the `rpk` section of this redpanda.yaml.
+        #[arg(long, value_name = "FILE", conflicts_with = "from_profile")]
+        from_redpanda: Option<PathBuf>,
     },
     /// Sets options of the current profile.
     Set {
@@ -62,9 +67,13 @@ pub(super) enum Command {
     Clear,
     /// Lists the profiles. A star marks the current one.
     #[command(alias = "ls")]
-    List,
+    List(Format),
     /// Prints the name of the current profile.
-    Current,
+    Current {
+        /// Leave out the line feed.
+        #[arg(long, short)]
+        no_newline: bool,
+    },
     /// Prints a profile without its password.
     Print {
         /// The profile's name [default: the current one]
@@ -119,7 +128,7 @@ impl Selection<'_> {
             ));
         }
         let is_set = |port: &&str| profile[port].as_object().is_some_and(|fields| !fields.is_empty());
-        Ok(if ["kafka_api", "admin_api", "schema_registry"].iter().any(is_set) { profile } else { section }.clone())
+        Ok(if PORTS.iter().any(is_set) { profile } else { section }.clone())
     }
 
     /// Returns whether this machine's own node must not be used by default.
@@ -135,6 +144,17 @@ impl Profiles {
             .iter()
             .position(|it| plain(&it["name"]) == name)
             .ok_or(format!("{} has {missing}", self.path.display()))
+    }
+
+    fn list(mut self, format: Format) -> String {
+        self.all.sort_by_cached_key(|it| plain(&it["name"]));
+        let (mut rows, mut data) = (Vec::new(), Vec::new());
+        for it in &self.all {
+            let (name, description) = (plain(&it["name"]), it["description"].as_str().unwrap_or_default());
+            data.push(json!({ "name": name, "description": description, "current": name == self.current }));
+            rows.push(json!([format!("{name}{}", if name == self.current { "*" } else { "" }), description]));
+        }
+        format.choose(table("NAME DESCRIPTION", rows), &data.into())
     }
 
     fn write(mut self) -> Result<(), String> {
@@ -173,20 +193,17 @@ pub(super) fn run(selection: &Selection<'_>, command: Command) -> Result<String,
     let mut profiles = selection.read()?;
     let current = profiles.current.clone();
     let (done, next) = match command {
-        Command::Current => return profiles.find(&current).map(|_| current + "\n"),
-        Command::List => {
-            let name = |it: &Value| plain(&it["name"]) + if plain(&it["name"]) == current { "*" } else { "" };
-            return Ok(table("NAME DESCRIPTION", profiles.all.iter().map(|it| json!([name(it), it["description"]]))));
-        }
+        Command::Current { no_newline } => return Ok(current + if no_newline { "" } else { "\n" }),
+        Command::List(format) => return Ok(profiles.list(format)),
         Command::Print { name } => {
             let mut profile = profiles.all[profiles.find(&name.unwrap_or(current))?].clone();
-            profile.pointer_mut("/kafka_api/sasl/password").into_iter().for_each(|it| *it = "…".into());
+            profile.pointer_mut("/kafka_api/sasl/password").into_iter().for_each(|it| *it = "[REDACTED]".into());
             return Ok(yaml::format(&profile));
         }
         Command::Create { name, .. } if name.is_empty() || profiles.find(&name).is_ok() => {
             return Err(format!("the name {name:?} is empty, or a profile has it already"));
         }
-        Command::Create { name, set: options, description, from_profile } => {
+        Command::Create { name, set: options, description, from_profile, from_redpanda } => {
             let copy = |from: String| match profiles.find(&from) {
                 Ok(at) => Ok(profiles.all[at].clone()),
                 Err(missing) => {
@@ -194,6 +211,10 @@ pub(super) fn run(selection: &Selection<'_>, command: Command) -> Result<String,
                 }
             };
             let mut profile = from_profile.map(copy).transpose()?.unwrap_or_default();
+            if let Some(path) = from_redpanda {
+                let file = Value::from(yaml::read(&path)?.ok_or(format!("{}: no such file", path.display()))?);
+                profile = PORTS.into_iter().filter_map(|port| Some((port, file["rpk"].get(port)?.clone()))).collect();
+            }
             profile["name"] = json!(name);
             let mut options = options.into_iter().chain(description.map(|text| ("description".to_owned(), text)));
             options.try_for_each(|(key, value)| set(&mut profile, &key, &value))?;

@@ -38,8 +38,6 @@ pub(super) enum Command {
         /// Only validate the change.
         #[arg(long)]
         dry: bool,
-        #[command(flatten)]
-        format: Format,
     },
     /// Shows the quotas that match the flags, or all.
     Describe {
@@ -51,8 +49,6 @@ pub(super) enum Command {
         /// Leave out entities that also have a type that the flags do not name.
         #[arg(long)]
         strict: bool,
-        #[command(flatten)]
-        format: Format,
     },
     /// Sets the quotas that `describe --format json` or `yaml` has printed, and deletes all others.
     Import {
@@ -77,10 +73,10 @@ pub(super) struct Names {
 
 impl Names {
     fn entity(&self) -> Result<Entity, String> {
-        let mut entity: Entity = self.default.iter().map(|kind| (kind.clone(), None)).collect_tree();
+        let mut entity: Entity = self.default.iter().map(|kind| (kind.to_lowercase(), None)).collect_tree();
         for item in list(&self.name)? {
             let (kind, name) = key_and_value(&item).map_err(|why| format!("--name {item}: {why}"))?;
-            if entity.insert(kind, Some(name)).is_some() {
+            if entity.insert(kind.to_lowercase(), Some(name)).is_some() {
                 return Err(format!("--name {item}: that type is given twice"));
             }
         }
@@ -136,7 +132,7 @@ fn parse(data: &Value) -> Option<Quotas> {
     data["quotas"].as_array()?.iter().map(one).collect()
 }
 
-fn import(client: &mut Client, from: &str, no_confirm: bool) -> Result<String, String> {
+fn import(client: &mut Client, format: Format, from: &str, no_confirm: bool) -> Result<String, String> {
     let data = if Path::new(from).is_file() { yaml::read(Path::new(from))?.into() } else { yaml::parse(from)? };
     let new = parse(&data).ok_or("--from must be what `quotas describe --format json` prints, or a file with that")?;
     let old = describe(client, &DescribeClientQuotasRequest::default())?;
@@ -145,8 +141,10 @@ fn import(client: &mut Client, from: &str, no_confirm: bool) -> Result<String, S
     let changes =
         std::collections::BTreeSet::from_iter(keys).into_iter().map(|(of, key)| (of, key, value(&new, of, key)));
     let changes: Vec<_> = changes.filter(|(of, key, new)| value(&old, of, key) != *new).collect();
-    let rows = changes.iter().map(|(of, key, new)| json!([as_text(of), key, value(&old, of, key), new]));
-    let shown = table("ENTITY QUOTA-TYPE OLD-VALUE NEW-VALUE", rows);
+    let cell = |quota: Option<f64>| quota.map_or("-".to_owned(), |quota| quota.to_string());
+    let rows = changes.iter().map(|(of, key, new)| json!([as_text(of), key, cell(value(&old, of, key)), cell(*new)]));
+    let head = "ENTITY QUOTA-TYPE OLD-VALUE NEW-VALUE";
+    let shown = format.table(head, &head.to_ascii_lowercase(), rows.collect());
     alter(client, &changes, true)?;
     if !no_confirm && !changes.is_empty() {
         confirm(&format!("{shown}\nChange these quotas?"), "nothing was changed; --no-confirm changes without asking")?;
@@ -154,10 +152,10 @@ fn import(client: &mut Client, from: &str, no_confirm: bool) -> Result<String, S
     alter(client, &changes, false).map(|()| shown)
 }
 
-pub(super) fn run(client: &mut Client, command: Command) -> Result<String, String> {
+pub(super) fn run(client: &mut Client, format: Format, command: Command) -> Result<String, String> {
     match command {
-        Command::Import { from, no_confirm } => import(client, &from, no_confirm),
-        Command::Alter { names, add, delete, dry, format } => {
+        Command::Import { from, no_confirm } => import(client, format, &from, no_confirm),
+        Command::Alter { names, add, delete, dry } => {
             let entity =
                 &Some(names.entity()?).filter(|entity| !entity.is_empty()).ok_or("give --name or --default")?;
             let added = add.iter().map(|(key, value)| (entity, key, Some(*value)));
@@ -165,24 +163,25 @@ pub(super) fn run(client: &mut Client, command: Command) -> Result<String, Strin
             let data = json!({ "entity": as_data(entity), "status": "OK" });
             Ok(format.choose(table("ENTITY STATUS", [json!([as_text(entity), "OK"])]), &data))
         }
-        Command::Describe { names, any, strict, format } => {
+        Command::Describe { names, any, strict } => {
             let of = |kind: &str, how, name: Option<&str>| {
                 ComponentData::default().with_entity_type(text(kind)).with_match_type(how).with_match(name.map(text))
             };
             let named =
                 names.entity()?.into_iter().map(|(kind, name)| of(&kind, name.is_none().into(), name.as_deref()));
-            let components = named.chain(any.iter().map(|kind| of(kind, ANY, None))).collect();
+            let components = named.chain(any.iter().map(|kind| of(&kind.to_lowercase(), ANY, None))).collect();
             let request = DescribeClientQuotasRequest::default().with_components(components).with_strict(strict);
             let (mut lines, mut data) = (String::new(), Vec::new());
             for (entity, quotas) in describe(client, &request)? {
+                lines.extend((!data.is_empty()).then_some('\n'));
                 lines += &format!("{}\n", crate::config::escape::line(&as_text(&entity)));
-                lines.extend(quotas.iter().map(|(key, value)| format!("    {key}={value}\n")));
+                lines.extend(quotas.iter().map(|(key, value)| format!("\t{key}={value}\n")));
                 let values: Value =
                     quotas.iter().map(|(key, value)| json!({ "key": key, "value": value.to_string() })).collect();
                 data.push(json!({ "entity": as_data(&entity), "values": values }));
             }
             Ok(format.choose(
-                if data.is_empty() { "No quota matches.\n".to_owned() } else { lines },
+                if data.is_empty() { "no quotas matched to describe\n".to_owned() } else { lines },
                 &json!({ "quotas": data }),
             ))
         }

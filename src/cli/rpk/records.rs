@@ -3,6 +3,7 @@
 //! Several flags differ: here `-k` is a fixed key and `-f` a format, and `consume` waits for further records.
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use clap::{Args, FromArgMatches};
 use kafka_protocol::messages::MetadataRequest;
@@ -10,19 +11,27 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use serde::Serialize;
 
 use super::admin::Admin;
-use super::{Flags, topic};
+use super::{Flags, duration, pair};
 use crate::cli::client::{Client, topic_name};
+use crate::cli::output::warn;
 use crate::cli::records::decoding::{Decoder, Parts};
+use crate::cli::records::format::{Format, Seen};
+use crate::cli::records::layout::Layout;
 use crate::cli::records::registry::context_name;
+use crate::cli::records::sender::Limits;
 use crate::cli::records::{consume, produce};
 use crate::schemas::decode::Part;
 use crate::types::records::reader::Record;
 
+/// The bounds of `--fetch-max-wait`. A shorter wait would poll, and a longer one outlast the client's timeout.
+const FETCH_WAIT_MS_MIN: u128 = 10;
+const FETCH_WAIT_MS_MAX: u128 = 30_000;
+
 #[derive(Args)]
 pub(super) struct Produce {
-    /// The topic.
-    topic: String,
-    /// The input format: %v, or %k, a separator and %v; followed by the record delimiter.
+    /// The topic of every record that gets none from the input.
+    topic: Option<String>,
+    /// The input format, such as '%k %v\n', '%v{json}' or '%t %V{big32}%v'.
     #[arg(long, short, default_value = r"%v\n")]
     format: String,
     /// What to print for each stored record.
@@ -49,6 +58,15 @@ pub(super) struct Produce {
     /// Let the cluster create the topic, if its settings allow that.
     #[arg(long)]
     allow_auto_topic_creation: bool,
+    /// How long to send a record again after a failure [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    delivery_timeout: Option<Duration>,
+    /// The limit on a batch before compression; -1 leaves it to the topic.
+    #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
+    max_message_bytes: i32,
+    /// Choose partitions as the Java client does, which this command always does.
+    #[arg(long, short, hide = true)]
+    jvm_partitioner: bool,
 }
 
 #[derive(Args)]
@@ -56,7 +74,7 @@ pub(super) struct Consume {
     /// The topics.
     #[arg(required = true)]
     topics: Vec<String>,
-    /// Treat the names as regular expressions.
+    /// Treat the names as regular expressions, which may match any part of a name.
     #[arg(long, short)]
     regex: bool,
     /// start, end, an offset, +N, -N or @TIME; FROM:UNTIL, such as :end, also says where to stop.
@@ -91,6 +109,24 @@ pub(super) struct Consume {
     /// The context of the schemas' ids [default: the one in which the topic's subject has the id]
     #[arg(long, value_name = "CONTEXT", value_parser = context_name, requires = "use_schema_registry")]
     schema_context: Option<String>,
+    /// How long a fetch waits for records, from 10ms to 30s [default: 500ms]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    fetch_max_wait: Option<Duration>,
+    /// The limit on a fetch [default: 8 MiB]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(i32).range(1..))]
+    fetch_max_bytes: Option<i32>,
+    /// The limit on one partition in a fetch [default: 1 MiB]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(i32).range(1..))]
+    fetch_max_partition_bytes: Option<i32>,
+    /// Has no effect, because the command does not join the group.
+    #[arg(long, short, value_parser = ["range", "roundrobin", "sticky", "cooperative-sticky"])]
+    balancer: Option<String>,
+    /// Has no effect, because the command reads from the leader.
+    #[arg(long)]
+    rack: Option<String>,
+    /// Commit the offsets of --group, which this command always does.
+    #[arg(long, hide = true)]
+    commit: bool,
 }
 
 /// Parses `key` or `value`. As in rpk, their first letters are enough.
@@ -108,7 +144,7 @@ fn translated<T: Args + FromArgMatches>(flags: Vec<String>, topics: &[String]) -
         .map_err(|error| error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned())
 }
 
-/// Translates the format of the input to delimiters.
+/// Translates the format of the input to delimiters, if it is that of lines with a value and perhaps a key.
 fn delimiters(format: &str) -> Option<Vec<String>> {
     let (before, end) = format.split_once("%v")?;
     let separator = before.strip_prefix("%k").filter(|separator| !separator.is_empty());
@@ -125,55 +161,86 @@ fn delimiters(format: &str) -> Option<Vec<String>> {
 }
 
 pub(super) fn produce(at: &str, args: &Produce) -> Result<(), String> {
-    let mut flags = delimiters(&args.format).ok_or_else(|| {
-        format!(r"the input format {} is not supported; it must have the form '%v\n' or '%k %v\n'", args.format)
-    })?;
-    flags.extend([format!("--output-format={}", args.output_format), format!("--compression={}", args.compression)]);
+    let layout = Layout::parse(&args.format).map_err(|why| format!("--format {}: {why}", args.format))?;
+    if args.topic.is_none() && !layout.has_topic() {
+        return Err("give a topic, or %t in --format".to_owned());
+    }
+    let of_lines = delimiters(&args.format);
+    let mut flags = of_lines.clone().unwrap_or_default();
+    flags.push(format!("--compression={}", args.compression));
     flags.extend(args.key.iter().filter(|key| !key.is_empty()).map(|key| format!("--key={key}")));
-    flags.extend(args.header.iter().map(|header| format!("--header={header}")));
+    let trimmed = |typed: &String| pair(typed).map_or(typed.clone(), |(name, value)| format!("{name}={value}"));
+    flags.extend(args.header.iter().map(|header| format!("--header={}", trimmed(header))));
     flags.extend(args.partition.filter(|partition| *partition >= 0).map(|only| format!("--partition={only}")));
     flags.extend(args.tombstone.then(|| "--tombstone".to_owned()));
-    let translated = translated(flags, std::slice::from_ref(&args.topic))?;
-    if args.allow_auto_topic_creation {
-        let topic = MetadataRequestTopic::default().with_name(Some(topic_name(&args.topic)));
-        let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(true);
-        Client::leader(at)?.request(&request, 12)?;
+    let topic = args.topic.clone().unwrap_or_default();
+    let mut own: produce::ProduceArgs = translated(flags, std::slice::from_ref(&topic))?;
+    own.output_format = Some(Format::of_rpk(&args.output_format).map_err(|why| format!("--output-format: {why}"))?);
+    own.limits = Limits {
+        batch_bytes: usize::try_from(args.max_message_bytes).ok(),
+        retries_for: args.delivery_timeout.filter(|timeout| !timeout.is_zero()),
+    };
+    let prepare = |name: &str| -> Result<(), String> {
+        if args.allow_auto_topic_creation {
+            let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))];
+            let request = MetadataRequest::default().with_topics(Some(topics)).with_allow_auto_topic_creation(true);
+            Client::leader(at)?.request(&request, 12)?;
+        }
+        Ok(())
+    };
+    match of_lines {
+        Some(_) => prepare(&topic).and_then(|()| produce::produce(at, &own, false)).map(drop),
+        None => produce::produce_parsed(at, &own, layout, &prepare),
     }
-    produce::produce(at, &translated, false).map(drop)
 }
 
 /// Converts the times in a position to milliseconds. rpk takes a number of 9 or 10 digits as seconds.
 pub(super) fn in_milliseconds(position: &str) -> String {
     let Some(times) = position.strip_prefix('@') else { return position.to_owned() };
     let is_seconds = |time: &str| matches!(time.len(), 9 | 10) && time.bytes().all(|digit| digit.is_ascii_digit());
-    let convert = |time: &str| format!("{time}{}", if is_seconds(time) { "000" } else { "" });
+    let convert = |time: &str| match duration(time.trim_start_matches('-')) {
+        Ok(span) if time != "0" => format!("{}{}ms", if time.starts_with('-') { "-" } else { "" }, span.as_millis()),
+        _ => format!("{time}{}", if is_seconds(time) { "000" } else { "" }),
+    };
     format!("@{}", times.split(':').map(convert).collect::<Vec<_>>().join(":"))
 }
 
 pub(super) fn consume(profile: &Flags, at: &str, args: &Consume) -> Result<(), String> {
-    let topics = topic::select(&mut Client::leader(at)?, &args.topics, args.regex)?;
-    if topics.is_empty() {
-        return Err("no topic matches".to_owned());
+    for (flag, _) in [("balancer", &args.balancer), ("rack", &args.rack)].iter().filter(|flag| flag.1.is_some()) {
+        warn(&format!("--{flag} has no effect here"));
     }
+    let offset = match args.offset.split_once('-') {
+        Some((from, until)) if from.parse::<u64>().is_ok() && !until.contains('-') => format!("{from}:{until}"),
+        _ => in_milliseconds(&args.offset),
+    };
     let wanted = [Part::Key, Part::Value].map(|part| args.use_schema_registry.contains(&part));
     let decoder = || Decoder::of_rpk(Admin::of_registry(profile)?, args.schema_context.as_deref(), wanted);
     let decoder = wanted.contains(&true).then(decoder).transpose()?;
-    let mut flags = vec!["--follow".to_owned(), format!("--offset={}", in_milliseconds(&args.offset))];
+    let mut flags = vec!["--follow".to_owned(), format!("--offset={offset}")];
     flags.extend(args.partitions.iter().map(|list| format!("--partition={list}")));
     flags.extend((args.num > 0).then(|| format!("--count={}", args.num)));
     flags.extend(args.group.iter().map(|group| format!("--group={group}")));
+    let mut own: consume::ConsumeArgs = translated(flags, &args.topics)?;
+    let patterns = args.topics.iter().map(|pattern| if pattern == "*" { ".*" } else { pattern.as_str() });
+    own.options = consume::Options {
+        bounds_offsets: true,
+        patterns: args.regex.then(|| regex::RegexSet::new(patterns)).transpose().map_err(|error| error.to_string())?,
+        fetch_wait_ms: args.fetch_max_wait.map(|it| it.as_millis().clamp(FETCH_WAIT_MS_MIN, FETCH_WAIT_MS_MAX) as i32),
+        fetch_bytes: args.fetch_max_bytes,
+        partition_fetch_bytes: args.fetch_max_partition_bytes,
+    };
     if args.format != "json" {
-        flags.push(format!("--format={}", args.format));
-        return consume::consume_formatted(at, &translated(flags, &topics)?, decoder, false).map(drop);
+        own.format = Some(Format::of_rpk(&args.format).map_err(|why| format!("--format: {why}"))?);
+        return consume::consume_formatted(at, &own, decoder, false).map(drop);
     }
-    let mut render = |record: &Record<'_>, _: &Parts, _: u64, out: &mut Vec<u8>| {
+    let mut render = |record: &Record<'_>, _: &Parts, _: Seen, out: &mut Vec<u8>| {
         let shown = Shown::new(record, args.meta_only);
         let is_pretty = args.pretty_print != Some(false);
         let json = if is_pretty { serde_json::to_vec_pretty(&shown) } else { serde_json::to_vec(&shown) };
         out.extend(json.expect("it has only strings and numbers"));
         out.push(b'\n');
     };
-    consume::consume_with(at, &translated(flags, &topics)?, decoder, &mut render).map(drop)
+    consume::consume_with(at, &own, decoder, &mut render).map(drop)
 }
 
 /// A record with the fields of rpk's JSON, in their order.

@@ -15,7 +15,11 @@ pub(super) enum Command {
     /// Creates a user.
     Create {
         /// The user's name.
-        name: String,
+        #[arg(required_unless_present = "new_username")]
+        name: Option<String>,
+        /// The older way to give the name.
+        #[arg(long, hide = true)]
+        new_username: Option<String>,
         /// Its password [default: --password if there is no --user, or else a random one, which is printed]
         #[arg(long, short = 'p', allow_hyphen_values = true)]
         new_password: Option<String>,
@@ -37,34 +41,46 @@ pub(super) enum Command {
     /// Deletes a user.
     Delete {
         /// The user's name.
-        name: String,
+        #[arg(required_unless_present = "delete_username")]
+        name: Option<String>,
+        /// The older way to give the name.
+        #[arg(long, hide = true)]
+        delete_username: Option<String>,
     },
     /// Lists the users.
     #[command(alias = "ls")]
-    List(Format),
+    List,
 }
 
-pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
+pub(super) fn run(flags: &Flags, format: Format, command: Command) -> Result<Reply, String> {
     let admin = Admin::new(flags)?;
     let text = match command {
-        Command::Create { name, new_password, mechanism } => {
+        Command::Create { name, new_username, new_password, mechanism } => {
+            let name = name.or(new_username).unwrap_or_default();
             let given = new_password.or(flags.password.clone().filter(|_| flags.user.is_none()));
             let password = given.clone().unwrap_or_else(scram::nonce);
             let body = json!({ "username": name, "password": password, "algorithm": mechanism });
             admin.request("POST", PATH, Some(&body)).map_err(|why| format!("unable to create user {name:?}: {why}"))?;
-            let generated = format!("Automatically generated password:\n{password}\n");
-            format!("Created user {name:?}.\n{}", if given.is_none() { &generated } else { "" })
+            let mut text = format!("Created user {name:?}.\n");
+            let mut data = json!({ "user": name, "mechanism": mechanism.to_ascii_uppercase() });
+            if given.is_none() {
+                text += &format!("Automatically generated password:\n{password}\n");
+                data["password"] = password.into();
+            }
+            format.choose(text, &data)
         }
         Command::Update { name, new_password, mechanism } => {
             let body = json!({ "password": new_password, "algorithm": mechanism });
             admin.request("PUT", &format!("{PATH}/{}", escaped(&name)), Some(&body))?;
-            format!("Updated user {name:?} successfully.\n")
+            let data = json!({ "user": name, "mechanism": mechanism });
+            format.choose(format!("Updated user {name:?} successfully.\n"), &data)
         }
-        Command::Delete { name } => {
+        Command::Delete { name, delete_username } => {
+            let name = name.or(delete_username).unwrap_or_default();
             admin.request("DELETE", &format!("{PATH}/{}", escaped(&name)), None)?;
-            format!("Deleted user {name:?}.\n")
+            format.choose(format!("Deleted user {name:?}.\n"), &json!({ "user": name }))
         }
-        Command::List(format) => {
+        Command::List => {
             let users = admin.get(PATH)?;
             format.choose(table("USERNAME", users.as_array().into_iter().flatten().map(|name| json!([name]))), &users)
         }

@@ -14,6 +14,8 @@ use crate::types::acl::{CLUSTER, Operation, PatternType, Permission, ResourceTyp
 
 /// In a filter: any value.
 const ANY: i8 = 1;
+/// As the pattern type of a filter: every pattern that covers the name.
+const MATCH: i8 = 2;
 const COLUMNS: &[&str] = &["principal", "host", "permission", "operation", "resource", "pattern", "name"];
 
 #[derive(Debug, Subcommand)]
@@ -57,6 +59,12 @@ pub(in crate::cli) struct Selection {
     /// literal, or prefixed for all names that start with the given ones [default: literal; for list and delete, both]
     #[arg(long, value_name = "TYPE", value_parser = |word: &str| named(word, PatternType::ALL, PatternType::name))]
     pub resource_pattern_type: Option<PatternType>,
+    /// Without a pattern type: whether to select the prefixes and wildcards that cover the names too.
+    #[arg(skip)]
+    pub is_covering: bool,
+    /// Without principals: only ACLs with this permission.
+    #[arg(skip)]
+    pub permission: Option<Permission>,
 }
 
 /// Returns the values, or one `any` if there are none.
@@ -66,6 +74,21 @@ fn or_any<T>(values: impl Iterator<Item = T>, any: T) -> Vec<T> {
 }
 
 impl Selection {
+    /// Returns its filters in the form of ACLs. A name that is not given is empty, and any other field `any`.
+    pub fn filter_rows(&self) -> Vec<Value> {
+        let shown = |of: &DeleteAclsFilter| {
+            let [name, principal, host] = [&of.resource_name_filter, &of.principal_filter, &of.host_filter]
+                .map(|text| text.as_deref().unwrap_or_default());
+            let pattern = (of.resource_type_filter, of.pattern_type_filter, name);
+            let mut row = row(pattern, (principal, host, of.operation, of.permission_type));
+            for (field, value) in row.as_object_mut().into_iter().flatten().filter(|(_, value)| value.is_null()) {
+                *value = json!(if field == "pattern" && self.is_covering { "match" } else { "any" });
+            }
+            row
+        };
+        self.filters().iter().map(shown).collect()
+    }
+
     fn filters(&self) -> Vec<DeleteAclsFilter> {
         let principal = |name: &str| text(&format!("{USER_PREFIX}{}", name.strip_prefix(USER_PREFIX).unwrap_or(name)));
         let principals = [(Permission::Allow, &self.allow_principal), (Permission::Deny, &self.deny_principal)];
@@ -80,14 +103,15 @@ impl Selection {
         ];
         let resources = resources.iter().flat_map(|(of, names)| names.iter().map(|name| (of.code(), Some(text(name)))));
         let (resources, mut filters) = (or_any(resources, (ANY, None)), Vec::new());
-        for (permission, principal) in or_any(principals, (ANY, None)) {
+        let pattern = self.resource_pattern_type.map_or(if self.is_covering { MATCH } else { ANY }, PatternType::code);
+        for (permission, principal) in or_any(principals, (self.permission.map_or(ANY, Permission::code), None)) {
             for host in or_any(self.host.iter().map(|host| Some(text(host.trim()))), None) {
                 for operation in or_any(self.operation.iter().map(|operation| operation.code()), ANY) {
                     filters.extend(resources.iter().map(|(resource, name)| {
                         DeleteAclsFilter::default()
                             .with_resource_type_filter(*resource)
                             .with_resource_name_filter(name.clone())
-                            .with_pattern_type_filter(self.resource_pattern_type.map_or(ANY, PatternType::code))
+                            .with_pattern_type_filter(pattern)
                             .with_principal_filter(principal.clone())
                             .with_host_filter(host.clone())
                             .with_operation(operation)

@@ -1,8 +1,11 @@
 //! The binary under the name `rpk`: the flags, output and exit codes that scripts for Redpanda depend on.
 //! `docker/setups/run.sh` runs whole set-ups.
 
+mod lag;
 mod operations;
+mod records;
 mod registry;
+mod scripts;
 
 use serde_json::{Value, json};
 
@@ -43,6 +46,16 @@ impl Rpk {
         output
     }
 
+    /// Returns the JSON that follows any warnings.
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(self.ok(&format!("{line} --format json")).lines().last().unwrap()).unwrap()
+    }
+
+    fn produce(&self, words: &str, input: &str) {
+        let (code, output) = self.run(&format!("topic produce {words}"), input);
+        assert_eq!(code, 0, "{words}: {output}");
+    }
+
     fn shows(&self, line: &str, part: &str) {
         let output = self.ok(line);
         assert!(output.contains(part), "{line}: {output}");
@@ -65,7 +78,7 @@ impl Rpk {
 #[test]
 fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
     let rpk = Rpk::new(&[]);
-    for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --dry", "profile edit a"] {
+    for line in ["cloud login", "cluster license set x", "topic analyze a", "topic create a --wet", "profile edit a"] {
         rpk.fails(line, "is not supported by Katomic's rpk");
     }
     rpk.fails("registry exporter list", "`exporter` is not supported");
@@ -74,7 +87,7 @@ fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
     rpk.fails("topic list -X colour=red", "-X colour is not supported");
     rpk.fails("topic list -X tls.insecure_skip_verify=true", "insecure_skip_verify is not supported");
     rpk.fails("topic list --config absent.yaml", "no such file");
-    rpk.fails("topic produce a -f '%t %v\\n'", "is not supported");
+    rpk.fails("topic produce a -f '%v{re[a]}'", "is not supported");
     rpk.shows("--help", "Usage: rpk");
     rpk.shows("version", "Katomic");
     rpk.shows("redpanda tune all", "Nothing was tuned");
@@ -132,7 +145,7 @@ fn rpk_topic_commands_print_a_status_per_topic() {
     assert!(configs.contains("cleanup.policy compact DYNAMIC") && !configs.contains("retention.ms 5000"), "{configs}");
     rpk.fails("topic alter-config a --set retention.mss=1", "INVALID_CONFIG");
     assert_eq!(rpk.ok("topic delete -r a"), "TOPIC STATUS\na OK\n");
-    rpk.fails("topic delete nope b", "nope UNKNOWN_TOPIC_OR_PARTITION");
+    rpk.shows("topic delete nope b", "nope UNKNOWN_TOPIC_OR_PARTITION");
     rpk.fails("topic describe b", "UNKNOWN_TOPIC_OR_PARTITION");
 }
 
@@ -162,7 +175,7 @@ fn rpk_produce_consume_and_group_commands_accept_redpandas_flags() {
     assert_eq!(rpk.ok("group seek readers --to end"), "TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET\nt 0 1 4\n");
     rpk.shows("group seek readers --to 1000000000", "t 0 4 0\n");
     rpk.fails("group seek typo --to start --topics t", "--allow-new-topics");
-    rpk.fails("group delete readers typo", "readers OK\ntypo GROUP_ID_NOT_FOUND");
+    rpk.shows("group delete readers typo", "readers OK\ntypo GROUP_ID_NOT_FOUND");
 }
 
 #[test]

@@ -28,6 +28,9 @@ fn both_consume_commands_show_only_committed_records_and_end_at_the_last_stable_
         own
     };
     assert_eq!(consumed(), "2=1,6=2,");
+    let words = format!("rpk topic describe {} --stable --format json --brokers {}", topic.as_str(), broker.addr());
+    let partition = serde_json::from_str::<Value>(&katomic(&words).run().ok()).unwrap()[0]["partitions"][0].take();
+    assert_eq!(json!([partition["last_stable_offset"], partition["high_watermark"]]), json!([10, 11]));
     sender.end(true);
     await_ends(&mut broker.connect(), &topic, (12, 12));
     assert_eq!(consumed(), "2=1,6=2,10=9,");

@@ -119,11 +119,14 @@ pub(super) fn run(flags: &Flags, format: Format, context: &Context, command: Com
             (scope, "GET", EFFECTIVE, None)
         }
         Command::CompatibilityLevel(Level::Set { scope, level }) => {
-            (scope, "PUT", "", Some(json!({ "compatibility": level.to_uppercase() })))
+            (scope, "PUT", "", Some(json!({ "compatibility": level.to_uppercase().replace('-', "_") })))
         }
-        Command::Mode(Mode::Set { scope, mode, force }) => {
-            (scope, "PUT", if force { "?force=true" } else { "" }, Some(json!({ "mode": mode.to_uppercase() })))
-        }
+        Command::Mode(Mode::Set { scope, mode, force }) => (
+            scope,
+            "PUT",
+            if force { "?force=true" } else { "" },
+            Some(json!({ "mode": mode.to_uppercase().replace(['-', '_', '.'], "") })),
+        ),
         Command::Mode(Mode::Reset { subjects }) => (Scope { subjects, global: false }, "DELETE", "", None),
     };
     let path = |name: &str| format!("{route}/{}", escaped(&context.qualified(name))).trim_end_matches('/').to_owned();

@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use super::context::{Context, qualifier_of};
 use super::source::{Source, properties};
 use super::{delete, report, subject_name};
+use crate::cli::records::layout::JsonStrings;
 use crate::cli::rpk::admin::{Admin, escaped};
 use crate::cli::rpk::print::{Format, Reply, plain, table};
 
@@ -138,7 +139,11 @@ pub(super) fn run(registry: &Admin, format: Format, context: &Context, command: 
             let is_compatible = verdict["is_compatible"] == true;
             let mut text = format!("Schema is {}compatible.\n", if is_compatible { "" } else { "not " });
             text += &table("", verdict["messages"].as_array().into_iter().flatten().map(|message| json!([message])));
-            Ok(format.choose(text, &json!({ "compatible": is_compatible })).into())
+            let mut data = json!({ "compatible": is_compatible });
+            if verdict["messages"].get(0).is_some() {
+                data["messages"] = verdict["messages"].clone();
+            }
+            Ok(format.choose(text, &data).into())
         }
         Command::References { version, deleted } => {
             Ok(report(format, &COLUMNS, referrers(registry, context, &version, deleted)?.into()))
@@ -218,6 +223,29 @@ fn with_id(
     Ok((schema, rows))
 }
 
+/// Puts each element of a JSON text on its own line, in the same order. Returns any other text unchanged.
+fn indented(text: String) -> String {
+    if serde_json::from_str::<Value>(&text).is_err() {
+        return text;
+    }
+    let (mut out, mut strings, mut depth, mut last) = (Vec::new(), JsonStrings::default(), 0_usize, b'"');
+    for byte in text.bytes() {
+        let sign = if strings.includes(byte) { b'"' } else { byte };
+        if sign.is_ascii_whitespace() {
+            continue;
+        }
+        let (has_opened, closes) = (b"{[".contains(&last), b"}]".contains(&sign));
+        depth = depth + usize::from(has_opened) - usize::from(closes);
+        if has_opened != closes || last == b',' {
+            out.extend(format!("\n{}", "  ".repeat(depth)).bytes());
+        }
+        out.push(byte);
+        out.extend((sign == b':').then_some(b' '));
+        last = sign;
+    }
+    String::from_utf8(out).unwrap_or(text)
+}
+
 fn get(registry: &Admin, format: Format, context: &Context, args: &Get) -> Result<Reply, String> {
     let (subject, query) = (args.subject.as_deref().unwrap_or_default(), format!("?deleted={}", args.deleted));
     let single = |found: Value| (found.clone(), vec![summary(context, &found)]);
@@ -238,7 +266,7 @@ fn get(registry: &Admin, format: Format, context: &Context, args: &Get) -> Resul
     }
     if args.print_schema {
         // A carriage return would be printed as an escape, which no parser of schemas reads.
-        return Ok(plain(&schema["schema"]).lines().flat_map(|line| [line, "\n"]).collect::<String>().into());
+        return Ok(indented(plain(&schema["schema"])).lines().flat_map(|line| [line, "\n"]).collect::<String>().into());
     }
     if args.print_metadata {
         let all = schema["metadata"]["properties"].as_object().cloned().unwrap_or_default();

@@ -30,6 +30,9 @@ fn schemas_are_registered_found_checked_and_deleted() {
     assert_eq!(rpk.ok(&format!("{check} one.avsc")), "Schema is compatible.\n");
     let verdict = rpk.ok(&format!("{check} breaking.txt --type avro"));
     assert!(verdict.starts_with("Schema is not compatible.\n") && verdict.contains("/fields/0"), "{verdict}");
+    assert!(rpk.json(&format!("{check} breaking.txt --type avro"))["messages"].to_string().contains("/fields/0"));
+    rpk.shows("registry schema get --id 1 --print-schema", "{\n\"fields\": [],\n\"name\": \"R\",\n");
+    rpk.shows("registry mode set --mode read-write", "READWRITE");
     rpk.fails("registry schema create a/b --schema breaking.txt", "give --type");
     rpk.fails("registry schema create a/b --schema breaking.txt --type AVRO", "/fields/0");
     rpk.ok("registry schema delete a/b --schema-version latest --permanent");
