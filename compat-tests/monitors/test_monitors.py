@@ -4,21 +4,25 @@ import json
 import socket
 
 from confluent_kafka import Consumer, TopicPartition
-from harness import COMPAT, HOST, Cluster, Node, page, run, shell, tools
+from harness import COMPAT, HOST, Cluster, Failure, Node, expect, page, run, shell, tools, until
 from pytest import mark
 
 pytestmark = [mark.stage("offsets-topic"), mark.extended]
 
 # With this root path, Burrow runs without a response from ZooKeeper, which only its notifiers need.
+# It asks a dead broker for end offsets until its next topic refresh, which by default comes once a minute.
 BURROW = """
 [zookeeper]
 servers = ["{host}:{zookeeper}"]
 root-path = "/"
+[logging]
+level = "debug"
 [httpserver.test]
 address = "{http}"
 [client-profile.test]
 kafka-version = "2.1.0"
 [cluster.test]
+topic-refresh = 5
 class-name = "kafka"
 client-profile = "test"
 servers = {servers}
@@ -39,7 +43,7 @@ def start_burrow(case, cluster):
     http, servers = f"{HOST}:{case.ports()[0]}", json.dumps([node.kafka for node in cluster.nodes])
     settings = BURROW.format(host=HOST, zookeeper=zookeeper.getsockname()[1], http=http, servers=servers)
     (case.home / "burrow.toml").write_text(settings)
-    burrow = case.spawn("burrow", [program, "--config-dir", case.home], cwd=case.home)
+    burrow = case.spawn("burrow", [program, "--config-dir", case.home])
     case.checks.append(burrow.check_running)
     return burrow, http
 
@@ -65,7 +69,11 @@ def test_burrow_shows_lag_and_owners_through_a_crash_of_the_leader(case):
             member.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
 
     def await_lag(lag):
-        case.wait(f"a lag of {lag}", lambda: all(shown(name) == [(name, lag)] for name in members), every=1)
+        def is_shown():
+            expect("owners and lags", [shown(name) for name in members], [[(name, lag)] for name in members])
+            return True
+
+        until(f"a lag of {lag}", is_shown, case.patience, 1, ignore=(Failure,))
 
     # Burrow drops the commits for a topic whose end it does not know yet.
     case.wait("Burrow to know the topic", lambda: get("topic/orders").get("offsets") == [10])
@@ -75,6 +83,8 @@ def test_burrow_shows_lag_and_owners_through_a_crash_of_the_leader(case):
         case.callback(members[protocol].close)
         members[protocol].subscribe(["orders"])
     commit(3)
+    # Burrow forgets the owners of a group that it is asked about before it has stored a commit.
+    case.wait("Burrow to store the commits", lambda: len(burrow.lines("StorageSetConsumerOffset")) >= len(members))
     await_lag(7)
     commit(4)
     cluster.leader().kill()

@@ -165,20 +165,11 @@ impl Client {
         Ok(())
     }
 
-    /// Fetches the metadata of all topics but `__consumer_offsets` for `None`, or else of the listed ones.
+    /// Fetches the metadata of all topics for `None`, or else of the listed ones.
     ///
     /// # Errors
     /// As [`Client::request`].
     pub fn metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, String> {
-        let is_named = topics.is_some();
-        let mut response = self.metadata_with_internal(topics)?;
-        let offsets = Some(topic_name("__consumer_offsets"));
-        response.topics.retain(|topic| is_named || !topic.is_internal || topic.name != offsets);
-        Ok(response)
-    }
-
-    /// Does the same, but leaves no topic out.
-    pub(crate) fn metadata_with_internal(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, String> {
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|topics| topics.into_iter().map(named).collect());
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);

@@ -145,11 +145,7 @@ impl Leader {
                     cx.reply_applied(token, Response::Link(result));
                 }
             }
-            Purpose::FeatureLevel => {
-                // Members may wait for `__consumer_offsets`.
-                self.groups.follow_topics(cx.machine, &[]);
-                self.stage_handler().declare_staging(cx);
-            }
+            Purpose::FeatureLevel => self.stage_handler().declare_staging(cx),
             Purpose::Nothing => {}
         }
         // After a raise of the feature level, this writes all groups.

@@ -8,8 +8,8 @@
 //! member  = id | client id | host | rebalance timeout | session timeout | subscription | assignment
 //! ```
 //!
-//! Burrow 1.2 reads no later value of a group. A batch holds consecutive record offsets. It has no leader epoch, because
-//! the topic is never truncated.
+//! Burrow 1.2 reads no later value of a group. A batch holds consecutive record offsets. It has no leader epoch,
+//! because the topic is never truncated.
 
 use bytes::{BufMut, Bytes};
 

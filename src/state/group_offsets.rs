@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::At;
 use super::ages::after;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
-use super::offsets_topic::Numbering;
+use super::numbering::Numbering;
 use super::ordered::{ordered, packed};
 use super::topics::Topics;
 use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition};

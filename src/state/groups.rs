@@ -260,7 +260,7 @@ impl GroupsTable {
         }
     }
 
-    /// Removes a group that DeleteGroups names if it is empty, in the same entry as its offsets. Returns whether it was.
+    /// Removes a group that DeleteGroups names if it is empty, in the same entry as its offsets. Returns true if so.
     pub(super) fn apply_delete(&mut self, group: &str) -> bool {
         let is_empty = self.get(group).is_some_and(|stored| stored.members.is_empty());
         if is_empty {

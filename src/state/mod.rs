@@ -30,6 +30,7 @@ pub mod group_offsets;
 pub mod groups;
 pub mod handover;
 pub(crate) mod link;
+mod numbering;
 pub(crate) mod offsets_topic;
 pub(crate) mod open;
 mod ordered;

@@ -340,7 +340,7 @@ impl Machine {
     pub(super) fn apply_delete_topics(&mut self, ids: &[TopicId], effects: &mut Effects) -> Outcome {
         for topic in ids.iter().filter_map(|id| self.topics.get(*id)) {
             if self.group_offsets.has_topic(topic.id) {
-                self.group_offsets.numbering.note_topic_deletion(topic);
+                self.group_offsets.numbering.note_topic_deletion(topic.id, &topic.name);
             }
         }
         let results: Vec<_> = ids.iter().map(|id| self.topics.remove(*id)).collect();

@@ -54,7 +54,7 @@ impl Call<'_> {
 }
 
 impl TopicRef<'_> {
-    /// Does what [`TopicRef::resolve_with_view`] does, but refuses `__consumer_offsets`, as Kafka refuses a write to it.
+    /// Does what [`TopicRef::resolve_with_view`] does, but refuses `__consumer_offsets`, which is read-only.
     pub(in crate::api) fn resolve_for<'m>(
         &self,
         machine: &'m Machine,

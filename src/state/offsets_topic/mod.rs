@@ -5,7 +5,7 @@
 //! same on every replica. `view.rs` finds the records when a client asks for them.
 //!
 //! What exists at the level's rise or at a restore is *inherited*. Numbering it would visit every offset, so it takes
-//! the numbers just below [`Numbering::first`], counted down in the order of the tables. That set only shrinks, so the
+//! the numbers just below `Numbering::first`, counted down in the order of the tables. That set only shrinks, so the
 //! number of an inherited record only rises: a reader may get it twice, but cannot pass it.
 
 #[cfg(any(test, feature = "simulation"))]
@@ -17,14 +17,12 @@ pub(crate) mod view;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::Machine;
 use super::command::FeatureLevel;
-use super::ordered::{ordered, packed};
+use super::numbering::Tombstones;
 use super::partitions::Partition;
 use super::topics::{Topic, Topics, settings_of};
-use crate::types::{PartitionId, TopicId, TopicPartition};
+use crate::types::{TopicId, TopicPartition};
 
 pub(crate) const NAME: &str = "__consumer_offsets";
 /// No other topic has this id, because it is not a UUID of version 4.
@@ -36,163 +34,6 @@ pub(crate) const READ_ONLY: &str = "The internal topic __consumer_offsets is a r
 /// The numbers that are skipped for each term that a restore skips. That is at least 1,000 terms, so the restored
 /// cluster begins above all that the old one can have given out since the restored entry.
 const NUMBERS_PER_TERM: i64 = 1 << 28;
-/// The memory for tombstones. The oldest make room. Replicas with other limits would diverge.
-const TOMBSTONE_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 8 << 20 };
-/// So many neighbouring partitions share a key, which is larger than a number.
-const BLOCK: PartitionId = 4;
-/// The index of groups counts in steps of so many numbers, so a busy group moves in it only now and then.
-const INDEX_STEP: i64 = 64;
-const NO_NUMBER: i64 = -1;
-
-/// The numbers of all records, and the tombstones.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Numbering {
-    /// The record of a key with a lower number, or with none, is inherited.
-    first: i64,
-    next: i64,
-    /// The number after the last record. It is below `next` if a restore found nothing to inherit.
-    end: i64,
-    /// The timestamp of the members that were inherited at the level's rise.
-    began_ms: i64,
-    #[serde(deserialize_with = "ordered")]
-    groups: imbl::OrdMap<Arc<str>, Arc<GroupNumbers>>,
-    /// By the number of the last of each run.
-    #[serde(deserialize_with = "ordered")]
-    tombstones: imbl::OrdMap<i64, Arc<Tombstones>>,
-    tombstone_bytes: usize,
-    /// The names of deleted topics, until expiry has removed their last offset.
-    #[serde(deserialize_with = "ordered")]
-    deleted_topics: imbl::OrdMap<TopicId, String>,
-    /// The groups by the step of their last number. A checkpoint leaves it out.
-    #[serde(skip)]
-    by_step: imbl::OrdSet<(i64, Arc<str>)>,
-    /// What the current entry has removed. It is empty between entries.
-    #[serde(skip)]
-    removed: BTreeMap<String, Vec<TopicPartition>>,
-    #[serde(skip)]
-    is_on: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct GroupNumbers {
-    step: i64,
-    /// The number and the time of the last change of its members.
-    members: Option<(i64, i64)>,
-    /// By the first partition of each block.
-    #[serde(deserialize_with = "packed")]
-    offsets: BTreeMap<TopicPartition, [i64; BLOCK as usize]>,
-}
-
-/// A run of tombstones of one group, with consecutive numbers.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Tombstones {
-    at_ms: i64,
-    group: String,
-    topic: String,
-    /// If there are none, it is the tombstone of the group itself.
-    partitions: Vec<PartitionId>,
-}
-
-impl Tombstones {
-    fn bytes(&self) -> usize {
-        160 + self.group.len() + self.topic.len() + 4 * self.partitions.len()
-    }
-}
-
-/// Returns the key of a partition's block, and its place there.
-fn block_of(of: TopicPartition) -> (TopicPartition, usize) {
-    let place = of.partition.rem_euclid(BLOCK);
-    (TopicPartition { partition: of.partition - place, ..of }, place as usize)
-}
-
-impl Numbering {
-    /// Derives what a checkpoint leaves out.
-    pub fn index(&mut self) {
-        self.by_step.extend(self.groups.iter().map(|(group, numbers)| (numbers.step, group.clone())));
-    }
-
-    pub fn note_commit(&mut self, group: &str, of: TopicPartition) {
-        let (block, place) = block_of(of);
-        self.give_number(group, |numbers, number| {
-            numbers.offsets.entry(block).or_insert([NO_NUMBER; BLOCK as usize])[place] = number;
-        });
-    }
-
-    pub fn note_members(&mut self, group: &str, now_ms: i64) {
-        self.give_number(group, |numbers, number| numbers.members = Some((number, now_ms)));
-    }
-
-    /// Notes that a group has no stored members any more. It shows as empty for as long as it has offsets.
-    pub fn note_group_removal(&mut self, group: &str, now_ms: i64) {
-        self.note_members(group, now_ms);
-        if self.is_on {
-            self.removed.entry(group.to_owned()).or_default();
-        }
-    }
-
-    pub fn note_removal(&mut self, group: &str, partitions: Vec<TopicPartition>) {
-        if !self.is_on || partitions.is_empty() {
-            return;
-        }
-        if let Some(numbers) = self.groups.get_mut(group).map(Arc::make_mut) {
-            for (key, place) in partitions.iter().copied().map(block_of) {
-                let Some(block) = numbers.offsets.get_mut(&key) else { continue };
-                block[place] = NO_NUMBER;
-                if *block == [NO_NUMBER; BLOCK as usize] {
-                    numbers.offsets.remove(&key);
-                }
-            }
-        }
-        self.removed.entry(group.to_owned()).or_default().extend(partitions);
-    }
-
-    pub fn note_topic_deletion(&mut self, topic: &Topic) {
-        if self.is_on {
-            self.deleted_topics.insert(topic.id, topic.name.clone());
-        }
-    }
-
-    /// Takes `count` numbers, and returns the last.
-    fn take(&mut self, count: usize) -> i64 {
-        self.next += count as i64;
-        self.end = self.next;
-        self.next - 1
-    }
-
-    fn give_number(&mut self, group: &str, store: impl FnOnce(&mut GroupNumbers, i64)) {
-        if !self.is_on {
-            return;
-        }
-        let number = self.take(1);
-        let step = number / INDEX_STEP;
-        if let Some(numbers) = self.groups.get_mut(group).map(Arc::make_mut) {
-            store(numbers, number);
-            if numbers.step != step {
-                let old = (std::mem::replace(&mut numbers.step, step), Arc::from(group));
-                self.by_step.remove(&old);
-                self.by_step.insert((step, old.1));
-            }
-        } else {
-            let mut numbers = GroupNumbers { step, members: None, offsets: BTreeMap::new() };
-            store(&mut numbers, number);
-            let group = Arc::<str>::from(group);
-            self.by_step.insert((step, group.clone()));
-            self.groups.insert(group, Arc::new(numbers));
-        }
-    }
-
-    fn add_tombstones(&mut self, run: Tombstones) {
-        self.tombstone_bytes += run.bytes();
-        while self.tombstone_bytes > TOMBSTONE_BYTES_MAX
-            && let Some((oldest, bytes)) = self.tombstones.get_min().map(|(last, run)| (*last, run.bytes()))
-        {
-            self.tombstones.remove(&oldest);
-            self.tombstone_bytes -= bytes;
-        }
-        let last = self.take(run.partitions.len().max(1));
-        self.tombstones.insert(last, Arc::new(run));
-    }
-}
 
 /// The lookups of those who only read. All others do not find the view, so they cannot change, copy or store it.
 impl Topics {

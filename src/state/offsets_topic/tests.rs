@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::follower::OffsetsFollower;
 use super::view::Change;
-use super::{NAME, PARTITION, TOMBSTONE_BYTES_MAX};
+use super::{NAME, PARTITION};
 use crate::state::Machine;
 use crate::state::archive::ArchiveChange;
 use crate::state::arrivals::RECOVERY_TERM_STEP;
@@ -12,6 +12,7 @@ use crate::state::command::{
     Command, DeletedOffsets, Entry, Expire, FeatureLevel, GroupOffsets, NewTopic, OffsetWrite,
 };
 use crate::state::groups::{GroupAction, GroupChange, GroupHeader};
+use crate::state::numbering::TOMBSTONE_BYTES_MAX;
 use crate::types::{LogIndex, Offset, Term, TopicId, TopicPartition};
 
 const ALL: usize = usize::MAX;

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use super::{GroupNumbers, ID, INDEX_STEP, block_of};
+use super::ID;
 use crate::state::Machine;
 use crate::state::group_offsets::{CommittedOffset, GroupOffsetsTable};
 use crate::state::groups::{GroupsTable, StoredGroup};
+use crate::state::numbering::{GroupNumbers, INDEX_STEP, block_of};
 use crate::state::topics::Topics;
 use crate::types::{PartitionId, TopicPartition};
 

@@ -245,7 +245,7 @@ pub(super) fn advance(
     owned: Option<&BTreeSet<TopicPartition>>,
     cx: &mut Context<'_>,
 ) -> bool {
-    let outdated = changed || group.subscriptions.is_outdated(cx.shared.topic_changes);
+    let outdated = changed || group.subscriptions.is_outdated(machine, cx.shared.topic_changes);
     let topics_differ = outdated && group.subscriptions.refresh(machine, cx.shared.topic_changes);
     let policy = cx.settings.policy.as_deref();
     let rights_differ = group.subscriptions.rights_changed(machine, cx.settings.policy.as_ref());

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use super::member::Member;
 use crate::leader::groups::Groups;
 pub use crate::leader::request::consumer_group::TopicPattern;
+use crate::state::command::FeatureLevel;
 use crate::state::security::Who;
 use crate::state::{Machine, offsets_topic};
 use crate::types::TopicId;
@@ -45,8 +46,9 @@ pub(in crate::leader) struct Subscriptions {
     /// The partition count of each existing subscribed topic, as of the last refresh.
     topics: BTreeMap<TopicId, i32>,
     /// The topic change counter at the last refresh; `None` before the first. A group converted from the classic
-    /// protocol needs a first refresh although no subscription has changed.
-    refreshed_at: Option<u64>,
+    /// protocol needs a first refresh although no subscription has changed. With it is the feature level, whose rise
+    /// adds `__consumer_offsets`.
+    refreshed_at: Option<(u64, FeatureLevel)>,
     /// The count of ACL changes, and the policy, at the last heartbeat.
     rights: Option<(u64, Arc<Policy>)>,
 }
@@ -96,7 +98,7 @@ impl Subscriptions {
 
     /// Refreshes the subscribed topics and their partition counts. Returns whether they changed.
     pub(super) fn refresh(&mut self, machine: &Machine, changes: u64) -> bool {
-        self.refreshed_at = Some(changes);
+        self.refreshed_at = Some((changes, machine.feature_level()));
         // Forget deleted topics. One that is created again is matched again.
         for followed in self.patterns.values_mut() {
             let is_spelled_out = |name: &str| name == offsets_topic::NAME && followed.pattern.text.contains(name);
@@ -117,8 +119,8 @@ impl Subscriptions {
     }
 
     /// Returns whether a refresh is needed.
-    pub(super) fn is_outdated(&self, changes: u64) -> bool {
-        self.refreshed_at != Some(changes)
+    pub(super) fn is_outdated(&self, machine: &Machine, changes: u64) -> bool {
+        self.refreshed_at != Some((changes, machine.feature_level()))
     }
 
     /// Returns the partition count of each subscribed topic, as of the last refresh.
