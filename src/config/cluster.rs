@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use super::settings::Settings;
+use super::settings::added::{NETWORK_OUT, READS_SPREAD};
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::{
@@ -19,7 +20,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 25] = [
+const LATER: [&str; 27] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -45,6 +46,8 @@ const LATER: [&str; 25] = [
     "katomic.txn.logged.id.prefixes",
     "katomic.producer.state.bytes.max",
     "katomic.txn.ids.max",
+    NETWORK_OUT,
+    READS_SPREAD,
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -138,7 +141,7 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
         let needed = match name {
-            "katomic.txn.logged.id.prefixes" => 4,
+            "katomic.txn.logged.id.prefixes" | NETWORK_OUT | READS_SPREAD => 4,
             "katomic.page.records" => 3,
             DEFAULT_TXN_ORDER => 2,
             _ => 1,

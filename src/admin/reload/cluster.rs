@@ -21,6 +21,7 @@ use crate::admin::limits::compute;
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::config::settings::Settings;
+use crate::config::settings::added::NETWORK_OUT;
 use crate::log::Log;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::configs::Configs;
@@ -97,6 +98,7 @@ fn value_of(name: &str, settings: &Settings, configs: &Configs) -> Result<Value,
     let effective = |name: &str| own(name).as_deref().or(default(name)).map_or(Value::Null, typed);
     match names::meaning(BROKER_NAMES, name) {
         _ if Settings::names().any(|known| known == name) => Ok(effective(name)),
+        Some(Meaning::Alias(NETWORK_OUT)) if effective(NETWORK_OUT) == -1 => Ok(Value::Null),
         Some(Meaning::Alias(own)) => Ok(effective(own)),
         Some(Meaning::InSeconds(own)) => Ok(effective(own).as_i64().map(|minutes| 60 * minutes).into()),
         Some(Meaning::Security | Meaning::Flag(_)) => {

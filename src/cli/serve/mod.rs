@@ -145,6 +145,10 @@ fn settings(words: &[String], may_be_apart: bool, findings: &mut Findings) -> BT
         let Some((key, value)) = findings.note(pair.ok_or_else(|| ConfigError::bad("--set", word, "KEY=VALUE"))) else {
             continue;
         };
+        if let Some(reason) = crate::config::settings::Settings::reason_to_skip(key, value) {
+            findings.warn(key, reason);
+            continue;
+        }
         // Under one name, so that a flag overrides the variable however each spells it.
         let (key, value) = names::renamed(BROKER_NAMES, key, value.trim());
         let value = SettingValue::Text(value);

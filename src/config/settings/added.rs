@@ -3,7 +3,7 @@
 //! Their descriptions are in `BROKER_SETTINGS`.
 
 use super::Row;
-use super::text::Place::{Auto, Flag, Long, OneOf, Text};
+use super::text::Place::{Auto, Flag, Limit, Long, OneOf, Text};
 use crate::config::limits::RECEIPT_MS_DEFAULT;
 use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 
@@ -25,6 +25,11 @@ pub(crate) const PRODUCER_BYTES_MAX: &str = "katomic.producer.state.bytes.max";
 /// The budget for the number of transactional ids.
 pub(crate) const TXN_IDS_MAX: &str = "katomic.txn.ids.max";
 
+/// The limit on what a node sends.
+pub(crate) const NETWORK_OUT: &str = "katomic.network.out.bytes.per.second";
+/// Whether a leader with a full network link moves readers to followers.
+pub(crate) const READS_SPREAD: &str = "katomic.reads.spread";
+
 /// The settings of this file, as in the table of all others.
 pub(super) const TABLE: &[Row] = &[
     // A node repeats a request with a key by itself, which a shorter time would make unsafe.
@@ -32,10 +37,13 @@ pub(super) const TABLE: &[Row] = &[
     (DEFAULT_TXN_ORDER, |s| OneOf(&mut s.others.added.txn_order, TXN_ORDERS)),
     (HTTP_PROXY_ADDR, |s| Text(&mut s.others.added.http_proxy_addr, 0..=4_096)),
     (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
+    // A smaller number was probably meant in another unit, and would all but stop the readers.
+    (NETWORK_OUT, |s| Limit(&mut s.others.added.network_out_bytes_per_second, 16 << 10..=i64::MAX)),
     ("katomic.page.commits.bytes", |s| Long(&mut s.others.added.page_commits_bytes, 0..=1 << 30)),
     ("katomic.page.hosts", |s| Text(&mut s.others.added.page_hosts, 0..=4_096)),
     (PAGE_RECORDS, |s| Auto(&mut s.others.added.page_records)),
     (PRODUCER_BYTES_MAX, |s| Long(&mut s.others.added.producer_bytes_max, 1 << 16..=1 << 40)),
+    (READS_SPREAD, |s| Flag(&mut s.others.added.reads_spread)),
     (REGISTRY_ADDR, |s| Text(&mut s.others.added.registry_addr, 0..=4_096)),
     (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
     (REGISTRY_PROTECTED, |s| Flag(&mut s.others.added.registry_protected)),
@@ -43,16 +51,18 @@ pub(super) const TABLE: &[Row] = &[
     ("katomic.txn.restartable.id.prefixes", |s| Text(&mut s.others.added.restartable_id_prefixes, 0..=32_768)),
 ];
 
-/// Their values. None changes at a reload.
+/// Their values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Added {
     pub receipt_ms: i64,
     pub http_proxy_addr: String,
     pub http_proxy_advertised: String,
+    pub network_out_bytes_per_second: i64,
     pub page_commits_bytes: i64,
     pub page_hosts: String,
     pub page_records: Option<bool>,
     pub producer_bytes_max: i64,
+    pub reads_spread: bool,
     pub registry_addr: String,
     pub registry_authorization: bool,
     pub registry_protected: bool,
@@ -67,10 +77,12 @@ impl Default for Added {
             receipt_ms: RECEIPT_MS_DEFAULT,
             http_proxy_addr: String::new(),
             http_proxy_advertised: String::new(),
+            network_out_bytes_per_second: -1,
             page_commits_bytes: 32 << 20,
             page_hosts: String::new(),
             page_records: None,
             producer_bytes_max: 256 << 20,
+            reads_spread: true,
             registry_addr: String::new(),
             registry_authorization: false,
             registry_protected: true,

@@ -472,7 +472,7 @@ mod tests {
                 Place::Auto(place) => (*place != Some(true)).to_string(),
                 Int(place, range) if i64::from(*place) == *range.end() => range.start().to_string(),
                 Long(place, range) if *place == *range.end() => range.start().to_string(),
-                Int(_, range) | Long(_, range) | Unset(_, range) => range.end().to_string(),
+                Int(_, range) | Long(_, range) | Unset(_, range) | Place::Limit(_, range) => range.end().to_string(),
                 Text(_, _) | Place::Secret(_) => "another".to_owned(),
                 OneOf(_, values) => values.last().expect("there is a choice").to_string(),
             }

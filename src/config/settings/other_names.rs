@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
-use super::added::Added;
+use super::added::{Added, NETWORK_OUT};
 use crate::config::cluster::StartProperties;
 use crate::config::security::{Given, of_listener};
-use crate::config::{ConfigError, boolean};
+use crate::config::{ConfigError, Mode, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
 use crate::types::settings::{BATCH_BYTES_MAX, broker_setting, group, inherited, topic_setting, whole_number};
 use crate::types::trees::CollectTree;
@@ -18,7 +18,7 @@ pub struct Others {
     /// Defaults of topic and group settings, and the limits of groups, by the names of the broker settings.
     pub(super) defaults: BTreeMap<&'static str, String>,
     /// The names that change nothing, with the reasons.
-    unfollowed: BTreeMap<String, Accepted>,
+    pub(super) unfollowed: BTreeMap<String, Accepted>,
     /// Redpanda's `empty_seed_starts_cluster` is false.
     pub(in crate::config) needs_seeds: bool,
     /// Which of the settings for retention were given.
@@ -30,7 +30,8 @@ pub struct Others {
 impl Others {
     /// Replaces the settings that a reload does not change.
     pub(super) fn keeping(self, added: &Added) -> Self {
-        Self { added: added.clone(), ..self }
+        let Added { network_out_bytes_per_second, reads_spread, .. } = self.added;
+        Self { added: Added { network_out_bytes_per_second, reads_spread, ..added.clone() }, ..self }
     }
 }
 
@@ -45,6 +46,13 @@ fn is_of_tiering(name: &str) -> bool {
 }
 
 impl Settings {
+    /// Returns why a node skips an invalid value with a warning, if it does: earlier releases started with it.
+    pub(crate) fn reason_to_skip(name: &str, value: &str) -> Option<&'static str> {
+        let is_skipped = names::normalized(name) == "kafka_throughput_limit_node_out_bps"
+            && Self::for_mode(Mode::Production).set(NETWORK_OUT, value).is_err();
+        is_skipped.then_some("the value is skipped, because it is neither null nor at least 16384 bytes per second")
+    }
+
     /// Handles a normalized name that has no field.
     pub(super) fn set_other(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         if let Some(setting) = broker_setting(name).filter(|_| default_names().any(|known| known == name)) {
@@ -188,7 +196,6 @@ impl Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Mode;
 
     fn set(name: &str, value: &str) -> Result<Settings, String> {
         let mut settings = Settings::for_mode(Mode::Dev);
@@ -243,6 +250,34 @@ mod tests {
             assert_eq!(settings.check(), Ok(()));
             assert_eq!(matches!(settings.others.unfollowed.get(name), Some(Accepted::NoEffect(_))), warns, "{name}");
             assert_eq!(crate::config::cluster::read(name, value, 2).is_err(), warns, "{name} at run time");
+        }
+    }
+
+    #[test]
+    fn a_tiny_network_limit_is_refused_but_only_skipped_under_redpandas_name() {
+        let alias = "kafka_throughput_limit_node_out_bps";
+        let most = i64::MAX.to_string();
+        for (value, stored) in [("null", "-1"), ("-1", "-1"), ("16KiB", "16384"), (most.as_str(), most.as_str())] {
+            for name in [alias, NETWORK_OUT] {
+                assert_eq!(set(name, value).unwrap().get(NETWORK_OUT).as_deref(), Some(stored));
+            }
+        }
+        for value in ["0", "1", "16383", "-2", "fast", ""] {
+            assert!(set(NETWORK_OUT, value).unwrap_err().contains("-1 for no limit, or at least 16384"), "{value}");
+            let skipped = set(alias, value).unwrap();
+            assert_eq!(skipped.get(NETWORK_OUT).as_deref(), Some("-1"));
+            assert!(matches!(skipped.others.unfollowed[alias], Accepted::NoEffect(_)));
+        }
+    }
+
+    #[test]
+    fn the_settings_for_reads_are_reloaded_and_need_level_4_for_the_cluster() {
+        for (name, value, stored) in [(NETWORK_OUT, "1MB", "1000000"), ("katomic.reads.spread", "False", "false")] {
+            let old = Settings::for_mode(Mode::Dev);
+            let reloaded = old.reloaded(&set(name, value).unwrap());
+            assert_eq!(old.changes(&reloaded), [(name, Some(stored.to_owned()))].into());
+            assert_eq!(crate::config::cluster::read(name, value, 4).as_deref(), Ok(stored));
+            assert!(crate::config::cluster::read(name, value, 3).unwrap_err().contains("needs feature level 4"));
         }
     }
 

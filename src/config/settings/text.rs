@@ -6,10 +6,10 @@ use std::ops::RangeInclusive;
 use super::other_names::default_names;
 use super::{Settings, rows};
 use crate::config::{ConfigError, boolean};
-use crate::types::settings::names::{self, BROKER_NAMES};
+use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::whole_number;
 use crate::types::trees::CollectTree;
-use Place::{Auto, Flag, Int, Long, OneOf, Secret, Text, Unset};
+use Place::{Auto, Flag, Int, Limit, Long, OneOf, Secret, Text, Unset};
 
 impl Settings {
     /// Changes one setting, by Katomic's, Kafka's or Redpanda's name. Units, letter case and spaces are forgiven.
@@ -18,6 +18,10 @@ impl Settings {
     /// If there is no such setting or the value is not of its type or range.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let key = key.trim().strip_prefix("redpanda.").unwrap_or(key);
+        if let Some(reason) = Self::reason_to_skip(key, value) {
+            self.others.unfollowed.insert(names::normalized(key), Accepted::NoEffect(reason));
+            return Ok(());
+        }
         let (key, value) = &names::renamed(BROKER_NAMES, key, value);
         self.others.given_retention.extend(crate::config::retention::name_of(key));
         if (Self::is_reset(key, value) && Self::is_known(key)) || self.security.set(key, value) {
@@ -34,6 +38,11 @@ impl Settings {
             }
             Int(place, range) => *place = integer(key, value, range)? as i32,
             Long(place, range) => *place = integer(key, value, range)?,
+            Limit(place, range) => {
+                let expected = format!("-1 for no limit, or at least {}", range.start());
+                let limit = whole_number(key, value).filter(|limit| *limit == -1 || range.contains(limit));
+                *place = limit.ok_or_else(|| ConfigError::bad(key, value, &expected))?;
+            }
             Unset(place, range) => *place = Some(integer(key, value, range)?),
             Text(place, bytes) if bytes.contains(&value.len()) => *place = value.to_owned(),
             Text(_, bytes) => {
@@ -57,7 +66,7 @@ impl Settings {
             Flag(place) => place.to_string(),
             Auto(place) => place.map_or_else(|| "auto".to_owned(), |flag| flag.to_string()),
             Int(place, _) => place.to_string(),
-            Long(place, _) => place.to_string(),
+            Long(place, _) | Limit(place, _) => place.to_string(),
             Unset(place, _) => place.as_ref()?.to_string(),
             Text(place, _) => place.clone(),
             Secret(_) => return None,
@@ -93,6 +102,8 @@ pub(super) enum Place<'a> {
     Auto(&'a mut Option<bool>),
     Int(&'a mut i32, RangeInclusive<i64>),
     Long(&'a mut i64, RangeInclusive<i64>),
+    /// A number in this range, or −1 for no limit.
+    Limit(&'a mut i64, RangeInclusive<i64>),
     /// A number without a default.
     Unset(&'a mut Option<i64>, RangeInclusive<i64>),
     /// Text with a length in this range of bytes.

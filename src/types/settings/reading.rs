@@ -13,6 +13,7 @@ const UNLIMITED: &[(&str, i64)] = &[
     ("local.retention.ms local.retention.bytes retention.local.target.ms retention.local.target.bytes", -1),
     ("delete.retention.ms log.cleaner.delete.retention.ms segment.ms log.roll.ms", i64::MAX),
     ("max.compaction.lag.ms log.cleaner.max.compaction.lag.ms", i64::MAX),
+    ("katomic.network.out.bytes.per.second", -1),
     ("offsets.retention.minutes", i32::MAX as i64),
 ];
 

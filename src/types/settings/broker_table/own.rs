@@ -89,6 +89,13 @@ pub(super) const OWN: &[Setting] = &[
         "Bytes of Raft log kept before the last checkpoint, for lagging followers.",
     ),
     setting(
+        "katomic.network.out.bytes.per.second",
+        Long,
+        Some("-1"),
+        Any,
+        "Rate limit of what a node sends, replication included. Only large responses wait. At least 16384, or -1 for none.",
+    ),
+    setting(
         "katomic.page.commits.bytes",
         Long,
         Some("33554432"),
@@ -133,6 +140,13 @@ pub(super) const OWN: &[Setting] = &[
     ),
     setting("katomic.raft.election.timeout.ms", Long, Some("800"), Any, "How long a follower waits for its leader."),
     setting("katomic.raft.heartbeat.interval.ms", Long, Some("80"), Any, "Time between the leader's heartbeats."),
+    setting(
+        "katomic.reads.spread",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether a leader whose network link is full moves consumers to followers.",
+    ),
     setting(
         "katomic.recovery.bytes.per.second",
         Long,

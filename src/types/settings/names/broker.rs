@@ -41,6 +41,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ("group_offset_retention_sec", InSeconds("offsets.retention.minutes")),
     ("storage_min_free_bytes", Alias("katomic.disk.free.bytes.min")),
     ("raft_learner_recovery_rate", Alias("katomic.recovery.bytes.per.second")),
+    ("kafka_throughput_limit_node_out_bps", Alias("katomic.network.out.bytes.per.second")),
     ("kafka_connections_max", Alias("max.connections")),
     ("kafka_connections_max_per_ip", Alias("max.connections.per.ip")),
     ("kafka_connection_rate_limit", Alias("max.connection.creation.rate")),
