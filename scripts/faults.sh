@@ -4,7 +4,7 @@
 #
 #   scripts/faults.sh [--seconds N] [--seed S] [--faults LIST] [--binary PATH] [--nodes N] [--pace MS]
 #                     [--patience N] [--target katomic|kafka] [--dir DIR] [--keep] [--lasting [--progress-bound N]]
-#                     [--order mixed|commit] [--bulk] [-- ARGUMENTS OF cluster.sh up]
+#                     [--order mixed|commit] [--bulk] [--moved] [-- ARGUMENTS OF cluster.sh up]
 #
 #   --seconds   how long faults go on (default 120, which makes about three minutes in all)
 #   --seed      of the faults and the load (default 1)
@@ -17,6 +17,7 @@
 #   --order     mixed (the default) gives three of the five topics of transactions send order, and changes their order
 #               after every fault. With commit, every transaction must become visible in one step
 #   --bulk      adds a bulk producer, and checks its records too
+#   --moved     adds six readers without a rack, and limits what each node sends, so that the leader must move readers
 #   --dir       where the run lives; kept on failure, or with --keep
 #   --lasting   holds one fault at a time for 20 s or more, and demands acknowledged writes meanwhile. Adds latency, slow
 #               syncs, a partial partition, damaged disks and clocks that are days off. Runs every chosen fault at least
@@ -35,7 +36,7 @@ set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 
 seconds=120 seed=1 faults= binary=${KATOMIC_BIN:-} nodes=3 pace=25 patience=60 target=katomic dir= keep= more=()
-lasting= bound= order=mixed bulk=
+lasting= bound= order=mixed bulk= moved=
 while [ $# -gt 0 ]; do
   case $1 in
     --seconds) seconds=${2:?}; shift ;;
@@ -49,6 +50,7 @@ while [ $# -gt 0 ]; do
     --dir) dir=${2:?}; shift ;;
     --order) order=${2:?}; shift ;;
     --bulk) bulk=yes ;;
+    --moved) moved=yes ;;
     --keep) keep=yes ;;
     --lasting) lasting=yes ;;
     --progress-bound) bound=${2:?}; shift ;;
@@ -57,6 +59,7 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
+[[ -z $moved || ($target = katomic && $nodes -ge 3) ]] || die "--moved needs --target katomic and at least three nodes"
 driver=drive.py
 if [ -n "$lasting" ]; then
   { [ "$target" = katomic ] && [ "$nodes" -ge 3 ]; } || die "--lasting needs --target katomic and at least three nodes"
@@ -108,4 +111,4 @@ echo "faults: target $target, $nodes nodes, $seconds s, seed $seed, in $dir"
 # -B keeps byte code out of the tree. Not exec: the trap above takes the cluster down.
 "$python" -B "$COMPAT/python/faults/$driver" --cluster "$dir" --script "$cluster" --nodes "$nodes" \
   --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" --order "$order" \
-  ${bulk:+--bulk} ${bound:+--progress-bound "$bound"} "${workloads[@]}"
+  ${bulk:+--bulk} ${moved:+--moved} ${bound:+--progress-bound "$bound"} "${workloads[@]}"

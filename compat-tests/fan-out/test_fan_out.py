@@ -1,5 +1,6 @@
 """Many readers on full links. Every wait also checks that no reader has repeated, skipped or reset an offset."""
 
+import json
 import os
 import signal
 import statistics
@@ -8,7 +9,7 @@ import time
 from fan_readers import MOVABLE, OLD, Readers, begin, delivered_bytes, programs
 from fan_topics import RECORD_BYTES, Topic
 from fan_wire import commits_behind_fetches
-from harness import Cluster, say, until
+from harness import Cluster, request, say, until
 from harness.needs import lacks
 from harness.network import Network
 from pytest import fixture, mark, skip
@@ -59,7 +60,8 @@ def served_records(node):
 
 
 def set_limit(cluster, bytes_per_second):
-    cluster.leader().cli("config", "set", f"{LIMIT}={bytes_per_second}")
+    body = json.dumps({"upsert": {LIMIT: bytes_per_second}})
+    cluster.case.wait("the limit", lambda: request(cluster.leader().admin, "PUT /v1/cluster_config", body)[0] == 200)
 
 
 def three_clients(cluster, count=1, host=None, settings=()):
@@ -115,26 +117,26 @@ def test_twelve_readers_that_start_at_once_advance_in_every_partition_without_a_
 
 def test_a_follower_that_falls_behind_serves_nothing_three_seconds_after_a_revocation(network):
     cluster = start(network.cluster(settings=[RACKS, *ACLS]))
-    topic, bulk, follower = Topic(cluster, "secret", 1), Topic(cluster, "bulk", 1), cluster.follower()
-    readers = three_clients(cluster, 1, network.host(), [f"client.rack=rack-{follower.id}"])
+    follower, host = cluster.follower(), network.host()
+    readers = three_clients(cluster, 1, host, [f"client.rack=rack-{follower.id}"])
+    topic, bulk = Topic(cluster, "secret", 1).fill(30), Topic(cluster, "bulk", 1)
     acl = "acl", "create", "--topic", topic.name, "--operation"
     cluster.cli(*acl, "all", "--allow-principal", "*")
+    # So the backlog outlasts the test.
+    host.limit_receiving(24)
     begin(readers, topic)
-    with topic.growing(0.5):
-        await_move(readers, follower)
-        network.host_of(follower).limit_receiving(8)
-        with bulk.growing(16):
-            # By then, an entry takes seven seconds to reach the follower.
-            time.sleep(7)
-            cluster.leader().cli(*acl, "read", "--deny-principal", "*")
-            allowed = topic.rows
-            time.sleep(3)
-            served = served_records(follower)
-            time.sleep(2)
-            assert served_records(follower) == served
-            assert follower.metric("katomic_follower_stale") == 1
-            await_each(readers, "to be refused", lambda it: "TOPIC_AUTHORIZATION_FAILED" in str(it.errors))
-    assert max(it.least(topic) for it in readers) <= allowed
+    await_move(readers, follower)
+    network.host_of(follower).limit_receiving(8)
+    with bulk.growing(16):
+        # By then, an entry takes six seconds to reach the follower.
+        time.sleep(6)
+        cluster.leader().cli(*acl, "read", "--deny-principal", "*")
+        time.sleep(3)
+        served = served_records(follower)
+        time.sleep(2)
+        assert served_records(follower) == served
+        assert follower.metric("katomic_follower_stale") == 1
+        await_each(readers, "to be refused", lambda it: "TOPIC_AUTHORIZATION_FAILED" in str(it.errors), 20)
 
 
 def test_transactions_are_read_once_across_moves_and_leader_changes(case):

@@ -22,6 +22,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 import bulk
+import moves
 from checker import Checker, Final
 from final import FinalReader
 from history import merged
@@ -293,6 +294,7 @@ def parse():
     parser.add_argument("--patience", type=float, default=60, help="how long a client may stand still once all is well")
     parser.add_argument("--progress-bound", type=float, default=15, help="seconds; only for drive_lasting.py")
     parser.add_argument("--bulk", action="store_true", help="add a bulk producer")
+    parser.add_argument("--moved", action="store_true", help="make the leader move readers to followers")
     parser.add_argument("--again", action="store_true", help="only check what a kept run left in DIR")
     return parser.parse_args(groups[0]), groups[1:]
 
@@ -323,13 +325,18 @@ def main(run_class=Run):
     options, commands = parse()
     if options.again:
         return again(options)
+    if options.moved:
+        ROLES.update({name: roles + moves.ROLES for name, roles in ROLES.items() if "reader" in roles})
     run, final, broken, stored = run_class(options, commands), None, None, None
     try:
         run.create_topics()
         run.switch_order()
         run.start_workloads()
         run.recover("the start", max(PATIENCE, run.options.patience))
-        with bulk.beside(run.bootstrap) if options.bulk else contextlib.nullcontext():
+        with (
+            bulk.beside(run.bootstrap) if options.bulk else contextlib.nullcontext(),
+            moves.forced(run.cluster) if options.moved else contextlib.nullcontext(),
+        ):
             run.disturb()
         print("all faults are healed; the clients come to an end", flush=True)
         final = run.finish()
