@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Measures a release build of Katomic in turns with Apache Kafka, and with a server that does the least possible work.
-# usage: scripts/bench.sh [--quick|--full] [--nodes 1|3] [--only STAGES] [--rounds N] [--duration S] [--warmup S]
+# usage: scripts/bench.sh [--quick|--full] [--nodes 1|3|5] [--only STAGES] [--rounds N] [--duration S] [--warmup S]
 #                         [--baseline BINARY] [--resume [DIR]] [--keep]
+#                         [--megabits N] [--queue-ms MS] [--congestion cubic|bbr] [--settle S]
 #
 # --help explains the options, and docs/benchmarks.md the method.
 # KATOMIC_BIN names a binary, so that none is built. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the ports.
@@ -24,10 +25,13 @@ cache=$COMPAT_CACHE/bench
 mkdir -p "$cache"
 python=$(python_venv)
 export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
-cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
-cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
-cc -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
-(cd compat-tests/go/franz-go && go build -mod=readonly -o "$cache/shared" ./shared)
+# The stages of limited links need none of these.
+if ! [[ " $* " =~ \ --only[\ =]wide(-katomic)?\  ]]; then
+  cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
+  cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
+  cc -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
+  (cd compat-tests/go/franz-go && go build -mod=readonly -o "$cache/shared" ./shared)
+fi
 "$driver" help >/dev/null
 KATOMIC_BIN=$(KATOMIC_PROFILE=release katomic_bin)
 

@@ -41,6 +41,9 @@ class Sample:
         writes = sum(int((disk / "stat").read_text().split()[4]) for disk in disks)
         return Sample(time.monotonic(), server.cpu_seconds(), ticks(), writes)
 
+    def stolen_since(self, begin: "Sample") -> float:
+        return (self.ticks[7] - begin.ticks[7]) / max(1, sum(self.ticks) - sum(begin.ticks))
+
 
 def follow(lines: Iterable[str], server: Server) -> Run:
     """Reads a client's output up to its result, and samples the server at the marks of the measured span."""
@@ -60,7 +63,7 @@ def follow(lines: Iterable[str], server: Server) -> Run:
                 run.metrics["cpu_us"] = 1e6 * (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at) / rate
                 run.metrics["cores"] = (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at)
                 run.metrics["disk_writes"] = (end.disk_writes - begin.disk_writes) / (end.at - begin.at)
-                run.stolen = (end.ticks[7] - begin.ticks[7]) / max(1, sum(end.ticks) - sum(begin.ticks))
+                run.stolen = end.stolen_since(begin)
             return run
     return Run({}, [f"the client ended without a result: {last.strip()}"])
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import tables
 from clients import Java
+from links import Links
 from rounds import Results
 from stages import DEFAULT, QUICK, STAGES, Form, Stage
 
@@ -30,7 +31,7 @@ def parser() -> argparse.ArgumentParser:
     names = ", ".join(dict.fromkeys(name for _, name in STAGES))
     flags.add_argument("--quick", action="store_true", help="show that every stage works, without usable figures")
     flags.add_argument("--full", action="store_true", help="rounds of 10 s, which take about two hours in all")
-    flags.add_argument("--nodes", type=int, choices=(1, 3), help="only the stages with this many nodes")
+    flags.add_argument("--nodes", type=int, choices=(1, 3, 5), help="only the stages with this many nodes")
     flags.add_argument("--only", metavar="STAGES", help=f"stages, separated by commas: {names}")
     flags.add_argument("--rounds", type=int, help=f"paired rounds of each row (default: {Form.rounds})")
     flags.add_argument("--duration", type=float, help=f"measured seconds of a round (default: {Form.duration:g})")
@@ -38,6 +39,11 @@ def parser() -> argparse.ArgumentParser:
     flags.add_argument("--baseline", type=Path, metavar="BINARY", help="compare with another build too: 8 minutes more")
     flags.add_argument("--resume", nargs="?", const="", metavar="DIR", help="go on with the newest run, or that in DIR")
     flags.add_argument("--keep", action="store_true", help="keep the last data directories of Katomic")
+    wide = flags.add_argument_group("limited links, for the stages wide and wide-katomic")
+    wide.add_argument("--megabits", type=float, help=f"what each node can send in a second (default: {Links.megabits})")
+    wide.add_argument("--queue-ms", type=float, help=f"the length of each link's queue (default: {Links.queue_ms})")
+    wide.add_argument("--congestion", choices=("cubic", "bbr"), help=f"TCP's algorithm (default: {Links.congestion})")
+    wide.add_argument("--settle", type=float, help=f"seconds before the groups are measured (default: {Links.settle})")
     return flags
 
 
@@ -59,6 +65,12 @@ def form_of(options: argparse.Namespace) -> Form:
     given = {name: value for name in ("rounds", "duration", "warmup") if (value := getattr(options, name)) is not None}
     if given.get("rounds", 1) < 1 or given.get("duration", 1) <= 0 or given.get("warmup", 0) < 0:
         parser().error("--rounds and --duration must be positive, and --warmup not negative")
+    links = {name: value for name in vars(form.links) if (value := getattr(options, name)) is not None}
+    if links and "wide" not in (options.only or ""):
+        parser().error("the options of limited links need --only wide or wide-katomic")
+    if any(isinstance(value, float) and not value > 0 for value in links.values()):
+        parser().error("--megabits, --queue-ms and --settle must be positive")
+    given["links"] = replace(form.links, **links)
     if options.baseline and not os.access(options.baseline, os.X_OK):
         parser().error(f"{options.baseline} is not a program")
     return replace(
@@ -71,6 +83,8 @@ def stages_of(options: argparse.Namespace) -> list[tuple[int, str]]:
     stages = [stage for stage in STAGES if stage[1] in names] if names else DEFAULT
     if options.baseline and not names:
         stages = [*stages, (3, "baseline"), (1, "baseline")]
+    if {"wide", "wide-katomic"} <= set(names):
+        parser().error("wide and wide-katomic fill the same rows: name one of them")
     if "baseline" in names and not options.baseline:
         parser().error("the stage baseline needs --baseline")
     stages = [stage for stage in stages if options.nodes in (None, stage[0])]

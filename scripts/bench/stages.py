@@ -13,6 +13,8 @@ import servers
 import steady
 import warmup
 from harness import attempt
+from harness.needs import lacks
+from links import Links
 from rounds import Results, Row, Side
 from servers import Katomic, Server, Setup
 
@@ -59,10 +61,12 @@ class Form:
     # Turns under a steady load are this many times as long, and so span three checkpoints.
     steady_stretch: float = 90
     deleted_mb: int = 5369
+    links: Links = Links()
 
 
 QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50, window=0)
 QUICK.stretch, QUICK.steady_stretch, QUICK.deleted_mb = 1, 10, 50
+QUICK.links = Links(settle=0.5)
 
 
 class Stage:
@@ -216,6 +220,17 @@ def distant(stage: Stage) -> None:
 def shaped(stage: Stage) -> None:
     server = stage.stack.enter_context(servers.shaped(SHAPED_MEGABITS, stage.results.out))
     stage.measure("shaped", beside_bulk(server, 1), more_warmup=1)
+
+
+def limited_links(stage: Stage, has_kafka: bool = True) -> None:
+    # --help works without confluent-kafka.
+    import wide
+
+    if missing := lacks("root") or lacks("ip"):
+        raise SystemExit(f"limited links need {missing}")
+    form, programs = stage.form, {"katomic": os.environ["KATOMIC_BIN"]}
+    programs |= ({"kafka": ""} if has_kafka else {}) | ({"baseline": form.baseline} if form.baseline else {})
+    wide.measure(stage.results, form.links, stage.nodes, programs, form.rounds, form.duration)
 
 
 def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
@@ -425,6 +440,8 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "sessions"): sessions,
     (3, "distant"): distant,
     (3, "shaped"): shaped,
+    **{(nodes, "wide"): limited_links for nodes in (3, 5)},
+    **{(nodes, "wide-katomic"): functools.partial(limited_links, has_kafka=False) for nodes in (3, 5)},
     (3, "checks"): checks,
     (1, "floor"): against_floor,
     **{(1, variant): kafka_stage(variant) for variant in ("plain", "fsync")},
@@ -437,6 +454,7 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
-# "shared" is a part of "tuned", "settings" and "shaped" need root, and the steady stages take two hours.
-ON_REQUEST = ("baseline", "listeners", "settings", "shared", "shaped", "steady", "steady-deletion", "steady-kafka")
+NEED_ROOT = ("settings", "shaped", "wide", "wide-katomic")
+# "shared" is a part of "tuned", and the steady stages take two hours.
+ON_REQUEST = ("baseline", "listeners", "shared", "steady", "steady-deletion", "steady-kafka", *NEED_ROOT)
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

@@ -5,6 +5,7 @@ import statistics
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
+import links
 from rounds import Results, Row
 from stages import BULK_PRODUCERS, CODECS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
 from steady import SPREADS
@@ -166,6 +167,34 @@ def steady_events(results: Results) -> str:
     return table("the 5 s of | p99 ÷ that of the other time", ([title, spread(it)] for title, it in found if it))
 
 
+def limited_links(results: Results) -> str:
+    """The figures are ratios already, to a link or a queue, so each side has its own range."""
+    names = {"katomic": "Katomic", "kafka": "Kafka", "baseline": "baseline"}
+    figures = [(title, results.get(row), metric) for title, row, metric in links.figures()]
+    sides = [side for side in names if any(row.values(side, metric) for _, row, metric in figures)]
+
+    def cells(title: str, row: Row, metric: str) -> list[str]:
+        span, _, kind = metric.partition("/")
+        is_rate = kind in ("received", "replicated", "share")
+        cores = " / ".join(number(row.median(side, f"{span}/cores")) for side in sides) if is_rate else ""
+        ratios = row.ratios(sides[0], sides[1], metric) if is_rate and sides[1:] else []
+        return [title, *(spread(row.values(side, metric)) for side in sides), spread(ratios) if ratios else "", cores]
+
+    lines = (cells(title, row, metric) for title, row, metric in figures if row.values("katomic", metric))
+    return table(" | ".join(["measurement", *(names[side] for side in sides), "ratio", "server cores"]), lines)
+
+
+def links_by_node(results: Results) -> str:
+    lines = []
+    for title, name, metric in links.figures():
+        row, (span, _, kind) = results.get(name), metric.partition("/")
+        if kind == ("received" if span.isdigit() else "replicated"):
+            for side in (side for side in ("katomic", "kafka", "baseline") if row.values(side, metric)):
+                sent = filter(None, (number(row.median(side, f"{span}/node_{node}")) for node in range(1, 6)))
+                lines.append([title, side, " / ".join(sent), spread(row.values(side, f"{span}/records"))])
+    return table("measurement | cluster | sent by each node | records delivered or acknowledged", lines)
+
+
 def one_node() -> Iterator[Figure]:
     yield from transactions("1-plain", "kafka")
     yield from transactions("1-floor", "floor")
@@ -284,6 +313,8 @@ def all_tables(results: Results) -> dict[str, str]:
         "three-nodes": comparisons(results, three_nodes()),
         "shared": comparisons(results, shared()),
         "shaped": comparisons(results, beside_bulk("3-shaped", f"{SHAPED_MEGABITS} Mbit/s")),
+        "wide": limited_links(results),
+        "wide-nodes": links_by_node(results),
         "steady": comparisons(results, steady()),
         "steady-kafka": comparisons(results, steady_against_kafka()),
         "steady-bulk": comparisons(results, beside_bulk("3-steady-bulk", "1 bulk producer")),

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import shutil
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
@@ -10,6 +11,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
 from .case import CONTROLLER_OFFSET, HOST, Case, addresses
+from .network import Network
 from .processes import COMPAT, run
 
 LAUNCHER = Path(os.environ.get("KAFKA_PEER", COMPAT / "kafka")).resolve()
@@ -26,6 +28,20 @@ def secured_kafka(case: Case, protocol: str, settings: Sequence[str]) -> tuple[s
     flags = [word for setting in [*own, *settings] for word in ("--set", setting)]
     run(LAUNCHER / "up", "--single", "--data", data, "--port", ports[0], *flags)
     return plain, secured, int((data / "node-1/pid").read_text())
+
+
+def networked_kafka(network: Network, count: int, settings: Sequence[str] = ()) -> tuple[str, list[int]]:
+    """Starts a node on each of `count` new hosts. Returns their addresses and process ids. It downloads no jars."""
+    data, hosts = network.case.home / "kafka", [network.node_host() for _ in range(count)]
+    network.case.callback(shutil.rmtree, data, ignore_errors=True)
+    network.case.callback(run, LAUNCHER / "down", "--data", data)
+    flags = [word for host in hosts for word in ("--host", f"{host.address}={host.path}")]
+    quicker = "offsets.topic.num.partitions=6", "controlled.shutdown.enable=false"
+    flags += [word for it in [*quicker, *settings] for word in ("--set", it)]
+    # The second compiler would keep the cores busy for minutes.
+    variables = os.environ | {"JAVA_TOOL_OPTIONS": "-XX:TieredStopAtLevel=1"}
+    bootstrap = run(LAUNCHER / "up", "--data", data, *flags, env=variables).strip()
+    return bootstrap, [int(file.read_text()) for file in sorted(data.glob("node-*/pid"))]
 
 
 class Scripted:
