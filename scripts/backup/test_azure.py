@@ -5,13 +5,14 @@ import manual
 from azurite import KEY, Azurite
 from commands import unit_tests
 from harness import Node, say, until
-from pytest import fixture, mark
+from pytest import fixture, mark, param
 
 pytestmark = [mark.stage("azure", seconds=5, moments=3), mark.extended, mark.needs("go", "node")]
 # Each gets a new server, because Azurite slows down with the number of its blobs.
 UNIT_TESTS = {
-    "requests": "store::tests::azurite --ignored",
+    "requests": "store::tests::azurite --ignored --skip paginated",
     "faults": "store::tests::faulty store::tests::cache",
+    "listings": "store::tests::azurite::a_paginated --ignored",
     "tiering": "log::tests::archive --skip archive::backup",
     "audit": "log::tests::archive::backup::audit",
     "restores": "log::tests::archive::backup log::offline::restore --skip backup::audit",
@@ -24,7 +25,7 @@ def store(case):
     return Azurite(case)
 
 
-@mark.parametrize("subject", UNIT_TESTS)
+@mark.parametrize("subject", [param(it, marks=[] if it == "requests" else [mark.long]) for it in UNIT_TESTS])
 def test_the_unit_tests_pass_with_their_objects_in_azurite(subject, store):
     """With the variable, the faulty store sends its requests there: see src/store/tests/relay.rs."""
     passed = unit_tests(UNIT_TESTS[subject], KATOMIC_TEST_AZURITE_ENDPOINT=store.endpoint)
@@ -48,5 +49,6 @@ def test_a_topic_is_tiered_with_only_redpandas_settings(case, store):
     assert not node.process.lines(KEY)
 
 
+@mark.long
 def test_a_cluster_that_lost_all_disks_is_restored_from_azure(case, store, size):
     say(disaster.check(case, store, size.seconds, size.moments, 10))
