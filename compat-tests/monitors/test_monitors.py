@@ -5,7 +5,8 @@ import socket
 
 from confluent_kafka import Consumer, TopicPartition
 from harness import COMPAT, HOST, Cluster, Failure, Node, expect, page, run, shell, tools, until
-from pytest import mark
+from harness.kafka import Kafka
+from pytest import mark, param
 
 pytestmark = [mark.stage("offsets-topic"), mark.extended]
 
@@ -113,6 +114,28 @@ def test_kafkas_console_consumer_formats_offsets_and_members_and_commits_its_pos
     commit = '"group":"shop","topic":"orders","partition":0}},"value":{"version":3,"data":{"offset":2,'
     read("OffsetsMessageFormatter", commit, '"group":"OffsetsMessageFormatter","topic":"__consumer_offsets"')
     read("GroupMetadataMessageFormatter", '"protocol":"range"', '"clientId":"console-consumer"')
+
+
+@mark.needs("java", "node")
+@mark.parametrize("broker", ["katomic", param("kafka", marks=mark.long)])
+def test_a_pattern_includes_the_topic_as_on_kafka_unless_the_broker_matches_it(case, broker):
+    bootstrap = Kafka(case, 1).start().bootstrap if broker == "kafka" else Node(case).start().kafka
+    run(case.binary, "topic", "create", "orders", "--bootstrap", bootstrap)
+
+    def is_included(protocol, subscription="^.*"):
+        own = {"group.id": protocol + subscription, "group.protocol": protocol}
+        member = Consumer({"bootstrap.servers": bootstrap, **own})
+        case.callback(member.close)
+        case.wait("the topic", lambda: "orders" in member.list_topics(timeout=30).topics)
+        member.subscribe([subscription])
+        case.wait("an assignment", lambda: (member.poll(0.2), member.assignment())[1])
+        return "__consumer_offsets" in {it.topic for it in member.assignment()}
+
+    # Kafka creates the topic for its first group.
+    assert not is_included("classic", "^[^_].*")
+    assert is_included("classic")
+    assert "__consumer_offsets" in run(*tools.kafkajs(), COMPAT / "monitors/pattern.js", bootstrap).split()
+    assert is_included("consumer") == (broker == "kafka")
 
 
 @mark.needs("go")
