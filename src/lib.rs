@@ -26,6 +26,8 @@ pub mod wal;
 
 pub mod traces;
 
+mod egress;
+
 mod tls;
 
 mod sasl;

@@ -41,6 +41,12 @@ impl ApiSettings {
         cluster.parsed("num.partitions").unwrap_or(self.default_partitions)
     }
 
+    /// Returns any setting in the same way, if its value is a `T`.
+    pub(crate) fn current<T: std::str::FromStr>(&self, cluster: &Configs, name: &str) -> Option<T> {
+        let running = self.running.read();
+        cluster.get(name).or_else(|| running.get(name).map(String::as_str))?.parse().ok()
+    }
+
     /// Returns why the settings forbid deleting a topic, if they do.
     pub(crate) fn forbids_deleting(&self, cluster: &Configs, topic: &str) -> Option<&'static str> {
         let running = self.running.read();

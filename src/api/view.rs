@@ -34,7 +34,7 @@ const NAMED_AFTER_CHANGE: Duration = Duration::from_secs(2);
 /// Clients learn of the new leader at once, and those that treat "no leader" as fatal (kafka-go) survive a failover.
 const LED_WITHIN: Duration = Duration::from_secs(3);
 
-/// How long a leader waits to apply what its followers may have applied. It only runs out without a quorum.
+/// How long a leader waits to apply what its followers may have applied.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
 /// The newest term whose leader this node has known.
@@ -142,22 +142,40 @@ impl Cluster {
     }
 
     /// Waits until this leader can read everything that consumers may have read from followers, which can apply an
-    /// entry slightly earlier. Returns false on timeout: without a quorum the leader may never get there.
+    /// entry slightly earlier. Returns false on timeout.
     pub async fn caught_up_with_followers(&self) -> bool {
-        self.log.readable(self.written(), CATCH_UP_MAX).await
+        self.log.readable(self.announced(), CATCH_UP_MAX).await
     }
 
     /// Returns whether [`Cluster::caught_up_with_followers`] would succeed without waiting.
     pub fn is_level_with_followers(&self) -> bool {
-        self.log.is_readable(self.written())
+        self.log.is_readable(self.announced())
     }
 
-    fn written(&self) -> LogIndex {
+    fn announced(&self) -> LogIndex {
         #[cfg(test)]
-        if let Some(written) = self.pretended.as_ref().and_then(|pretended| pretended.committed) {
-            return written;
+        if let Some(committed) = self.pretended.as_ref().and_then(|pretended| pretended.committed) {
+            return committed;
         }
-        self.log.written()
+        self.log.announced()
+    }
+
+    /// Returns whether this follower shows what was committed 2 s ago.
+    pub(crate) fn is_fresh(&self) -> bool {
+        #[cfg(test)]
+        if self.pretended.is_some() {
+            return true;
+        }
+        self.log.is_fresh()
+    }
+
+    /// Returns the followers to which this leader may send consumers.
+    pub(crate) fn fresh_followers(&self) -> Vec<u64> {
+        #[cfg(test)]
+        if let Some(pretended) = &self.pretended {
+            return pretended.members.iter().filter(|it| it.in_sync).map(|it| it.node_id).collect();
+        }
+        self.log.fresh_followers()
     }
 
     /// Returns the role in which this node answers requests for a partition's leader.

@@ -15,6 +15,7 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::RawFd;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -78,6 +79,8 @@ pub struct Shared {
 
 /// One client's connection; the future ends with it.
 pub struct Connection<S> {
+    /// It is dropped before the stream, so that a closed socket is not sampled.
+    write_queue: WriteQueue,
     stream: Stream,
     peer: SocketAddr,
     service: S,
@@ -90,7 +93,6 @@ pub struct Connection<S> {
     queue_bytes: usize,
     /// The bytes of ready responses in `queue` that wait behind earlier ones.
     ready_bytes: usize,
-    write_queue: WriteQueue,
     /// Why the connection is closing. Once it is set, nothing more is read.
     ending: Option<End>,
     /// When a byte last moved in either direction.
@@ -105,8 +107,9 @@ pub struct Connection<S> {
 }
 
 impl<S: Service> Connection<S> {
+    /// Creates a connection. `socket` is the one below `stream`, unless another node relays the client.
     pub fn new(
-        stream: Stream,
+        (stream, socket): (Stream, Option<RawFd>),
         peer: SocketAddr,
         service: S,
         caller: Arc<Caller>,
@@ -115,6 +118,10 @@ impl<S: Service> Connection<S> {
     ) -> Self {
         let Shared { requests, reserve, answers, mut stop } = shared;
         let tick = if service.has_login() { CLIENT_CHECK_EVERY.min(tick(&settings)) } else { tick(&settings) };
+        let mut sender = service.sender();
+        if let Some(socket) = socket {
+            sender.watch(socket);
+        }
         Self {
             stream,
             peer,
@@ -129,7 +136,7 @@ impl<S: Service> Connection<S> {
             queue: VecDeque::new(),
             queue_bytes: 0,
             ready_bytes: 0,
-            write_queue: WriteQueue::new(answers),
+            write_queue: WriteQueue::new(answers, sender),
             ending: None,
             last_active: Instant::now(),
             last_taken: Instant::now(),
@@ -217,7 +224,8 @@ impl<S: Service> Connection<S> {
                     if self.write_queue.bytes() == 0 {
                         self.last_taken = Instant::now();
                     }
-                    self.write_queue.push(done.called.correlation_id, done.called.header_version, body);
+                    let is_fetch = crate::api::APIS[done.called.row].is_fetch();
+                    self.write_queue.push(done.called.correlation_id, done.called.header_version, is_fetch, body);
                 }
                 None => {
                     self.drop_queue(End::Unanswerable { api: crate::api::APIS[done.called.row].name });

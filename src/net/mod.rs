@@ -19,6 +19,7 @@ mod write_queue;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::Poll;
@@ -34,6 +35,7 @@ use tokio::task::JoinSet;
 use crate::api::{Api, Called, Caller, Fault, Frame, Reply};
 use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX};
 use crate::config::log_throttle::LogThrottle;
+use crate::egress::Sender;
 use crate::log::Relayed;
 use crate::tls::Tls;
 use crate::traces::Tracer;
@@ -142,9 +144,19 @@ pub trait Service: Clone + Send + Unpin + 'static {
     fn muted_until(&self) -> Option<Instant> {
         None
     }
+
+    /// Returns a new connection's access to the node's outgoing link.
+    #[doc(hidden)]
+    fn sender(&self) -> Sender {
+        Sender::default()
+    }
 }
 
 impl Service for Api {
+    fn sender(&self) -> Sender {
+        Sender::new(self.log.egress().clone())
+    }
+
     fn for_connection(&self) -> Self {
         Api::for_connection(self)
     }
@@ -384,7 +396,7 @@ fn serve_client<S: Service>(
     let (mut caller, service) = register(service, ANONYMOUS, &set_up_socket(&socket, peer));
     let (tls, shared, counted) = (tls.clone(), shared.clone(), Counted::new());
     async move {
-        let (_held, mut stop) = ((counted, slot), shared.stop.clone());
+        let (_held, mut stop, fd) = ((counted, slot), shared.stop.clone(), socket.as_raw_fd());
         let establishing = Box::pin(login::establish((socket, peer), tls.as_deref(), service.clone(), &mut caller));
         let stream = tokio::select! {
             biased;
@@ -392,7 +404,7 @@ fn serve_client<S: Service>(
             _ = stop.wait_for(|stop| *stop) => None,
         };
         if let Some(stream) = stream {
-            Connection::new(stream, peer, service, caller, settings, shared).await;
+            Connection::new((stream, Some(fd)), peer, service, caller, settings, shared).await;
         }
     }
 }
@@ -407,8 +419,8 @@ fn serve_relayed<S: Service>(
     let (caller, service) = register(service, &relayed.principal, &relayed.host);
     let address = relayed.host.trim_start_matches('/').parse().unwrap_or(IpAddr::from([0; 4]));
     let stream = Stream::Buffered(Box::new(tokio::io::join(relayed.halves.0, relayed.halves.1)));
-    let (connection, counted) =
-        (Connection::new(stream, (address, 0).into(), service, caller, settings, shared.clone()), Counted::new());
+    let connection = Connection::new((stream, None), (address, 0).into(), service, caller, settings, shared.clone());
+    let counted = Counted::new();
     async move {
         let _counted = counted;
         connection.await;

@@ -1,5 +1,6 @@
 //! A connection's write queue. Pieces in memory go out in vectored writes, and file ranges directly from their file.
-//! Under TLS a file range is read in parts on the blocking pool instead.
+//! Under TLS a file range is read in parts on the blocking pool instead. A large fetch response waits for its turns
+//! while the node paces its readers.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -17,6 +18,7 @@ use tokio::task::JoinHandle;
 use super::stream::Stream;
 use crate::api::{Encoded, FileRange, ReadPiece};
 use crate::config::limits::{OUTBOX_BYTES_MAX, UNTAKEN_BYTES_MAX};
+use crate::egress::{ResponseKind, Sender};
 
 /// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
@@ -28,8 +30,9 @@ const LOADED_BYTES_MAX: usize = 256 << 10;
 pub struct WriteQueue {
     pieces: VecDeque<ReadPiece>,
     bytes: usize,
-    /// For each response, its unwritten bytes and the bytes that it holds in memory until it is fully written.
-    answers: VecDeque<(usize, usize)>,
+    /// For each response, its unwritten bytes, the bytes that it holds in memory until it is fully written, and its kind.
+    answers: VecDeque<(usize, usize, ResponseKind)>,
+    sender: Sender,
     /// The bytes that the responses of all connections hold in memory.
     all_held: Arc<AtomicUsize>,
     /// The read of the part that comes before all of `pieces`.
@@ -42,18 +45,19 @@ pub struct WriteQueue {
 
 impl Drop for WriteQueue {
     fn drop(&mut self) {
-        let held = self.answers.iter().map(|(_, held)| held).sum::<usize>();
+        let held = self.answers.iter().map(|(_, held, _)| held).sum::<usize>();
         self.all_held.fetch_sub(held + self.loaded_bytes, Ordering::Relaxed);
     }
 }
 
 impl WriteQueue {
     /// Creates an empty queue that accounts for its memory in `all_held`.
-    pub fn new(all_held: Arc<AtomicUsize>) -> Self {
+    pub fn new(all_held: Arc<AtomicUsize>, sender: Sender) -> Self {
         Self {
             pieces: VecDeque::new(),
             bytes: 0,
             answers: VecDeque::new(),
+            sender,
             all_held,
             loading: None,
             loaded_bytes: 0,
@@ -82,7 +86,7 @@ impl WriteQueue {
     }
 
     /// Adds a response: size, header and body.
-    pub fn push(&mut self, correlation_id: i32, header_version: i16, body: Encoded) {
+    pub fn push(&mut self, correlation_id: i32, header_version: i16, is_fetch: bool, body: Encoded) {
         let header_bytes = if header_version >= 1 { 5 } else { 4 };
         let size = header_bytes + body.iter().map(ReadPiece::len).sum::<usize>();
         let mut head = BytesMut::with_capacity(4 + header_bytes);
@@ -92,7 +96,8 @@ impl WriteQueue {
             head.put_u8(0); // no tagged fields
         }
         let held = head.len() + body.iter().map(ReadPiece::bytes_held).sum::<usize>();
-        self.answers.push_back((4 + size, held));
+        let kind = if is_fetch { ResponseKind::of_fetch(size) } else { ResponseKind::Other };
+        self.answers.push_back((4 + size, held, kind));
         self.all_held.fetch_add(held, Ordering::Relaxed);
         self.pieces.push_back(head.freeze().into());
         self.pieces.extend(body.into_iter().filter(|piece| !piece.is_empty()));
@@ -111,15 +116,21 @@ impl WriteQueue {
             self.needs_flush = true;
             std::task::ready!(self.poll_load(cx))?;
         }
+        let Some(&(rest, _, kind)) = self.answers.front() else { return Poll::Ready(Ok(0)) };
+        let mut allowed = std::task::ready!(self.sender.poll_allowed(kind, rest, cx));
         if let (Some(ReadPiece::File(range)), Stream::Plain(socket)) = (self.pieces.front_mut(), &*stream) {
-            let sent = std::task::ready!(poll_send(range, socket, cx))?;
+            let sent = std::task::ready!(poll_send(range, allowed, socket, cx))?;
             self.account_written(sent);
             self.drop_written();
             return Poll::Ready(Ok(sent));
         }
         let in_memory = self.pieces.iter().map_while(|piece| match piece {
-            ReadPiece::Memory(bytes) => Some(IoSlice::new(bytes)),
-            ReadPiece::File(_) => None,
+            ReadPiece::Memory(bytes) if allowed > 0 => {
+                let part = &bytes[..bytes.len().min(allowed)];
+                allowed -= part.len();
+                Some(IoSlice::new(part))
+            }
+            ReadPiece::Memory(_) | ReadPiece::File(_) => None,
         });
         let slices: Vec<IoSlice<'_>> = in_memory.take(PIECES_PER_WRITE).collect();
         let written = std::task::ready!(Pin::new(stream.io()).poll_write_vectored(cx, &slices))?;
@@ -164,10 +175,11 @@ impl WriteQueue {
     /// it holds its share of the fetch memory and its partly written buffers.
     fn account_written(&mut self, mut written: usize) {
         self.bytes -= written;
-        while let Some((rest, held)) = self.answers.front_mut() {
+        while let Some((rest, held, kind)) = self.answers.front_mut() {
             let of_it = written.min(*rest);
             *rest -= of_it;
             written -= of_it;
+            self.sender.wrote(*kind, of_it, *rest);
             if *rest > 0 {
                 return;
             }
@@ -184,10 +196,15 @@ impl WriteQueue {
 }
 
 /// Sends as much of a file range as the socket accepts.
-fn poll_send(range: &mut FileRange, stream: &TcpStream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+fn poll_send(
+    range: &mut FileRange,
+    bytes_max: usize,
+    stream: &TcpStream,
+    cx: &mut Context<'_>,
+) -> Poll<io::Result<usize>> {
     loop {
         std::task::ready!(stream.poll_write_ready(cx))?;
-        match stream.try_io(Interest::WRITABLE, || range.send(stream.as_fd())) {
+        match stream.try_io(Interest::WRITABLE, || range.send_at_most(stream.as_fd(), bytes_max)) {
             // Readiness was cleared, so the next poll registers the waker.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -223,8 +240,8 @@ mod tests {
             };
             let mut queue = WriteQueue::default();
             let range = FileRange::new(file.clone(), 1_000, 8_500_000, Arc::default());
-            queue.push(7, 0, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
-            queue.push(8, 0, vec![Bytes::from_static(b"cd").into()]);
+            queue.push(7, 0, true, vec![Bytes::from_static(b"ab").into(), ReadPiece::File(range)]);
+            queue.push(8, 0, true, vec![Bytes::from_static(b"cd").into()]);
             let size = queue.bytes();
             let reading = tokio::spawn(async move {
                 let mut all = vec![0; size];
@@ -238,7 +255,7 @@ mod tests {
             assert!(all[8..10] == *b"ab" && all[10..8_500_010] == content[1_000..8_501_000]);
             assert_eq!(&all[8_500_010..], b"\0\0\0\x06\0\0\0\x08cd");
             // A truncated file must close the connection, or the response would never end.
-            queue.push(9, 0, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
+            queue.push(9, 0, true, vec![ReadPiece::File(FileRange::new(file, 9_000_000, 1, Arc::default()))]);
             let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
             assert_eq!(sent.unwrap(), 8, "the header");
             let sent = std::future::poll_fn(|cx| queue.poll_write(&mut stream, cx)).await;
@@ -251,8 +268,8 @@ mod tests {
     fn a_partial_write_leaves_exactly_the_unwritten_bytes_queued() {
         let fill = || {
             let mut queue = WriteQueue::default();
-            queue.push(7, 1, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
-            queue.push(8, 0, vec![Bytes::from_static(b"f").into()]);
+            queue.push(7, 1, true, [&b"abc"[..], b"", b"de"].map(|piece| Bytes::from_static(piece).into()).into());
+            queue.push(8, 0, true, vec![Bytes::from_static(b"f").into()]);
             queue
         };
         let all: Vec<u8> = fill().pieces.iter().flat_map(|piece| piece.load().unwrap()).collect();

@@ -206,6 +206,7 @@ async fn serve(
     }
     let api = options::api(&config, &log, reader, &segments).with_guard(security.guard.clone());
     enable_reload(&reload, &config.settings, &log, &api);
+    let readers_sent_back = api.clone().send_readers_back();
     let mut kafka = tokio::spawn(serve_clients(config.clone(), (sockets, of_http), api, security, requests, stopping));
     let addresses: Vec<String> = config.listeners.iter().map(|listener| listener.address.to_string()).collect();
     let node = log.status().node_id;
@@ -219,6 +220,7 @@ async fn serve(
     tracing::info!("stopping");
     // Keep serving clients during the handover, so that their open transactions are logged and survive the stop.
     if outcome.is_ok() {
+        readers_sent_back.await;
         log.step_aside().await;
     }
     stop.send_replace(true);
@@ -307,7 +309,9 @@ async fn serve_clients(
             security.settings.connections_per_second_max,
         ),
     };
+    let readers = spawn_boxed(api.manage_readers());
     crate::net::serve_secured(sources, settings, stopping).await;
+    readers.abort();
     Ok(())
 }
 

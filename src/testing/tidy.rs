@@ -31,6 +31,7 @@ const IMPORTS: &[(&str, &[&str])] = &[
     ("disk", &[]),
     ("os", &[]),
     ("wal", &["types", "disk", "os"]),
+    ("egress", &[]),
     ("traces", &["types", "config", "os"]),
     ("tls", &["types", "config"]),
     ("sasl", &["types", "config", "tls"]),
@@ -38,11 +39,17 @@ const IMPORTS: &[(&str, &[&str])] = &[
     // `state::command::Effects` is what the segments follow; nothing else of the state.
     ("segments", &["types", "config", "disk", "os", "state", "store"]),
     // `disk`: the log opens the wal on the node's disk, and keeps `node.json` beside it.
-    ("log", &["types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls", "sasl", "store"]),
+    (
+        "log",
+        &[
+            "types", "config", "state", "leader", "wal", "segments", "disk", "os", "traces", "tls", "sasl", "store",
+            "egress",
+        ],
+    ),
     ("read", &["types", "config", "state", "segments"]),
-    ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls"]),
-    ("net", &["types", "config", "api", "log", "traces", "tls"]),
-    ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls"]),
+    ("api", &["types", "config", "leader", "log", "read", "state", "traces", "sasl", "tls", "egress"]),
+    ("net", &["types", "config", "api", "log", "traces", "tls", "egress"]),
+    ("admin", &["types", "config", "log", "state", "leader", "read", "registry", "sasl", "tls", "egress"]),
     ("http", &["types", "config", "state", "api", "read", "registry", "schemas", "sasl", "tls"]),
     ("client", &["types", "config", "sasl", "tls"]),
     ("link", &["types", "config", "state", "leader", "read", "registry", "api", "client"]),
@@ -62,15 +69,18 @@ const CRATES: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
-            "os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "traces", "tls", "sasl", "store",
-            "http", "link", "testing",
+            "os", "sim", "log", "read", "api", "net", "admin", "cli", "server", "egress", "traces", "tls", "sasl",
+            "store", "http", "link", "testing",
         ],
     ),
     ("prost_reflect", &["schemas"]),
     ("protox_parse", &["schemas"]),
     ("object_store", &["store"]),
     ("dashmap", &["segments", "read", "log", "net", "api"]),
-    ("metrics", &["log", "read", "segments", "api", "net", "admin", "wal", "traces", "tls", "sasl", "store", "http"]),
+    (
+        "metrics",
+        &["log", "read", "segments", "api", "net", "admin", "wal", "egress", "traces", "tls", "sasl", "store", "http"],
+    ),
 ];
 
 /// Dependencies that are declared only to turn on a feature for another one.

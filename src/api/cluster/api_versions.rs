@@ -18,6 +18,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::catalog::CATALOG;
+use crate::api::connection::software::Returns;
 use crate::api::{Call, Malformed, Reply};
 
 /// The feature that advertises the consumer group protocol (KIP-848).
@@ -41,6 +42,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             return Ok(Reply::now(&refused, call.version));
         }
         Arc::make_mut(call.caller).set_software(name, version);
+        call.api.reading.state().returns = Returns::of(call.caller, version);
         let levels = [
             (GROUP_VERSION, 1, 1),
             (SHARE_VERSION, 2, 2),

@@ -6,17 +6,19 @@ pub(super) mod guard;
 pub(super) mod link;
 pub(super) mod lockstep;
 pub(crate) mod login;
+pub(super) mod reading;
 pub(super) mod share_sessions;
+pub(super) mod software;
 pub(super) mod stuck_offsets;
 pub(super) mod throttle;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::ApiSettings;
 use super::resources::folders::Folders;
 use super::resources::mirrors::MirrorCheck;
 use super::view::Cluster;
+use super::{ApiSettings, Caller};
 use crate::log::Log;
 use crate::read::Reader;
 use crate::state::security::Security;
@@ -27,9 +29,13 @@ use guard::Guard;
 use link::Link;
 use lockstep::Lockstep;
 use login::{Authenticator, Login};
+use reading::Reading;
 use share_sessions::ShareSessions;
 use stuck_offsets::StuckOffsets;
 use throttle::Throttle;
+
+/// The client id of HTTP requests, as quotas and logs see it.
+pub(super) const SESSION_CLIENT_ID: &str = "http-proxy";
 
 /// Everything a handler may use.
 #[derive(Clone)]
@@ -50,6 +56,8 @@ pub struct Api {
     pub(super) backlog: Backlog,
     /// Holds this connection's fetches until its client's commit is answered.
     pub(super) lockstep: Lockstep,
+    /// How fast this connection's consumer reads, and from which node.
+    pub(super) reading: Arc<Reading>,
     /// Whether this connection's producer hangs before it sends its offsets.
     pub(super) stuck_offsets: StuckOffsets,
     /// A weak reference to this shows whether the connection is still open.
@@ -85,6 +93,7 @@ impl Api {
             gaps: Gaps::default(),
             backlog: Backlog::default(),
             lockstep: Lockstep::default(),
+            reading: Arc::default(),
             stuck_offsets: StuckOffsets::default(),
             alive: Arc::default(),
             share_sessions: ShareSessions::default(),
@@ -158,6 +167,15 @@ impl Api {
         self.stuck_offsets.is_stuck(std::time::Instant::now())
     }
 
+    /// Returns the most bytes of records that this connection can take in about a second.
+    pub(super) fn response_bytes_max(&self, caller: &Caller, now: std::time::Instant) -> usize {
+        // An HTTP request may have a connection of its own, whose responses could never grow.
+        if self.is_session || (*caller.client_id == *SESSION_CLIENT_ID && self.link.is_relayed()) {
+            return usize::MAX;
+        }
+        self.reading.of_fetch(caller, now).size.bytes_max(now).min(self.log.egress().response_bytes_max())
+    }
+
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
     pub fn names_leaders(&self) -> bool {
         !self.settings.proxy && !self.link.is_relayed()
@@ -179,6 +197,7 @@ impl Api {
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
         let (alive, share_sessions) = (Arc::default(), ShareSessions::default());
-        Self { link, gaps, backlog, lockstep, stuck_offsets, alive, share_sessions, login, throttle, ..self.clone() }
+        let (reading, node) = (self.reading.for_connection(), self.clone());
+        Self { link, gaps, backlog, lockstep, reading, stuck_offsets, alive, share_sessions, login, throttle, ..node }
     }
 }

@@ -9,13 +9,12 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Request};
 use tokio::time::timeout;
 
+use crate::api::connection::SESSION_CLIENT_ID;
 use crate::api::connection::link::Link;
 use crate::api::reply::joined;
 use crate::api::{Api, Caller, Encoded, Frame, ReadPiece, Reply, upstream};
 use crate::types::Term;
 
-/// The client id that quotas and logs see.
-const CLIENT_ID: &str = "http-proxy";
 /// The leader may close an idle connection just as a write is sent on it. So after this long a new one is opened.
 const IDLE_MAX: Duration = Duration::from_secs(30);
 /// How long a request waits for an overloaded leader to admit writes.
@@ -70,8 +69,8 @@ pub(crate) struct Session {
 impl Session {
     /// Creates a session for a client that has logged in. `host` is its address, as Kafka shows it.
     pub fn new(api: &Api, principal: Arc<str>, host: Arc<str>) -> Self {
-        let is_fused = api.guard.fused_prefix.as_ref().is_some_and(|prefix| CLIENT_ID.starts_with(prefix));
-        let client_id = if is_fused { "" } else { CLIENT_ID }.into();
+        let is_fused = api.guard.fused_prefix.as_ref().is_some_and(|prefix| SESSION_CLIENT_ID.starts_with(prefix));
+        let client_id = if is_fused { "" } else { SESSION_CLIENT_ID }.into();
         let connection = Api::next_connection_id();
         let caller = Arc::new(Caller { connection, principal, host, client_id, ..Caller::this_node() });
         Self { api: Api { is_session: true, ..api.for_connection() }, caller, answered: None }

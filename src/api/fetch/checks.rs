@@ -93,12 +93,15 @@ struct TopicInfo {
     partitions: usize,
     metrics: Arc<TopicMetrics>,
     redirect: Option<BrokerId>,
+    /// Its replication factor, if the fetch has a redirect.
+    replicas: Option<usize>,
 }
 
 impl TopicInfo {
     fn of(topic: &Arc<Topic>, redirect: Option<Redirect>) -> Self {
+        let replicas = redirect.and_then(|_| topic.replication_factor());
         let (metrics, redirect) = (metrics::of_topic(topic), redirect.and_then(|redirect| redirect.of(topic)));
-        Self { id: topic.id, partitions: topic.partitions.len(), metrics, redirect }
+        Self { id: topic.id, partitions: topic.partitions.len(), metrics, redirect, replicas }
     }
 }
 
@@ -135,6 +138,9 @@ pub(super) fn plan(
         }
         topics
     });
+    if let Some(replicas) = topics.iter().flatten().flatten().filter_map(|topic| topic.replicas).min() {
+        call.api.reading.state().limit_to(replicas, std::time::Instant::now());
+    }
     let decide = |((named, wanted), topic): ((Named, Wanted), Result<Option<TopicInfo>, E>)| {
         let admitted =
             topic.as_ref().map_err(|denied| *denied).and_then(|_| role.admit(wanted.leader_epoch, reads_here));

@@ -14,12 +14,12 @@
 //!   always waits for the full time.
 //! - If a client would not read the response until its commit returns, the fetch is held until that commit is answered
 //!   (`connection::lockstep`). Kafka responds at once.
-//! - With a rack-aware `replica.selector.class`, a consumer that names its rack is redirected to a follower in that
-//!   rack (KIP-392). Any in-sync follower then serves it from its applied state. A fetch beyond that state waits, and
-//!   gets OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only
-//!   after it has applied everything that its followers may have.
-//! - Kafka's followers also serve consumers without a rack, and without that setting. These do not, because a follower
-//!   here can be ahead of its leader.
+//! - A response holds about what its connection takes in a second (`connection::reading`). Kafka has no such limit.
+//! - The leader redirects a consumer to a follower (KIP-392) in its rack, or when its own link is full (`spread`). A
+//!   fresh follower then serves it from its applied state. A fetch beyond that state waits, and gets
+//!   OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only after it
+//!   has applied everything that its followers may have.
+//! - Kafka's followers serve any consumer. These serve only those that can have been redirected (`follower`).
 //! - As in Kafka 4, every version gets batches in the codec that they are stored in, which may be zstd.
 //! - From v16, NOT_LEADER_OR_FOLLOWER and FENCED_LEADER_EPOCH carry the current leader (KIP-951).
 //! - Replica fetches are not supported, so responses never carry a diverging epoch.
@@ -27,8 +27,11 @@
 pub(crate) mod browser;
 mod checks;
 mod encoder;
+mod follower;
 mod redirect;
 mod session;
+mod spread;
+mod upkeep;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -51,10 +54,7 @@ use crate::state::{Machine, offsets_topic};
 use crate::types::Offset;
 use checks::{Conditions, PartitionParams, ends_the_wait, plan};
 use encoder::{LEADER_HINTS, PartitionAnswer};
-use redirect::Redirect;
-
-/// First version with the consumer's rack.
-const RACKS: i16 = 11;
+use redirect::{Redirect, Redirected};
 
 /// The partitions of a fetch, in order, and its session.
 struct FetchParams {
@@ -62,6 +62,28 @@ struct FetchParams {
     session: FetchContext,
     watched: Watched,
     partitions: Vec<PartitionParams>,
+}
+
+impl FetchParams {
+    /// Returns the partitions that are read, in the order of their results.
+    fn readable(&self) -> impl Iterator<Item = &PartitionParams> {
+        self.partitions.iter().filter(|partition| partition.refused.is_none())
+    }
+
+    /// Returns those that the response sends to a follower.
+    fn redirected(&self, found: &[PartitionRead]) -> impl Iterator<Item = Redirected> {
+        self.readable().zip(found).filter(|(_, found)| found.result.is_ok()).filter_map(|(of, found)| {
+            let (to, from) = (of.redirect?, of.wanted.from);
+            Some(Redirected { named: of.named.clone(), to, from, has_records: from < found.last_stable_offset })
+        })
+    }
+
+    /// Ends a fetch that its follower no longer serves.
+    fn refuse(&mut self, api: &Api, began: Instant) -> Reads {
+        checks::add_resumed(api, &mut self.watched, &mut self.partitions);
+        self.partitions.iter_mut().for_each(|partition| partition.refused = Some(E::NotLeaderOrFollower));
+        Reads { fetched: Vec::new(), share: None, waited: began.elapsed() }
+    }
 }
 
 /// Answers Fetch.
@@ -83,49 +105,49 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         }
     };
     let role = call.api.cluster.standing();
-    let rack = if version >= RACKS { request.rack_id.as_str() } else { "" };
-    // Followers serve only consumers that can have been redirected: not through a proxy, and not without the setting.
-    // Without it, the leader assumes that no consumer has read past its applied state (`list_offsets`).
-    let reads_here = !rack.is_empty() && call.api.names_leaders() && call.api.settings.rack_aware_reads;
-    let mut context = ResponseContext {
-        version,
-        isolation: Isolation::of(request.isolation_level),
-        redirects: false,
-        follows: matches!(role, PartitionRole::Follows(_)),
-        caught_up: true,
-        certain: false,
-        epoch: -1,
-        view: (version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders())
-            .then(|| call.api.cluster.view()),
+    let by_rack = !request.rack_id.is_empty() && call.api.settings.rack_aware_reads && call.api.names_leaders();
+    let (mut fetch, is_limited) = limits(&call, &request, began);
+    let (reads_here, redirect) = match role {
+        PartitionRole::Leads(epoch) => {
+            (by_rack, Redirect::choose(&call, (epoch, by_rack.then_some(&*request.rack_id)), &partitions, began))
+        }
+        PartitionRole::Follows(_) | PartitionRole::Away(_) => (follower::serves(&call, role, by_rack, began), None),
     };
-    let (mut fetch, isolation) = (limits(&call, &request, reads_here, began), context.isolation);
-    let redirect = redirect(call.api, role, reads_here, rack);
+    // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
+    fetch.may_be_ahead = reads_here;
+    let isolation = Isolation::of(request.isolation_level);
+    let mut context = ResponseContext::new(&call, role, isolation);
     let conditions = Conditions { role, reads_here, as_replica, redirect, isolation };
     let watched = checks::watch(&call, &session, conditions, &mut partitions);
     let partitions = plan(&call, partitions, conditions, &mut fetch.partitions);
-    context.redirects = redirect.is_some() && partitions.iter().any(|partition| partition.redirect.is_some());
+    let redirect = redirect.filter(|it| it.holds(&call) && partitions.iter().any(|it| it.redirect.is_some()));
     let ended = partitions.iter().any(|partition| partition.refused.is_some_and(ends_the_wait));
     let is_empty = fetch.partitions.is_empty() && !watched.has_idle();
     let mut requested = FetchParams { principal: call.caller.principal.clone(), session, watched, partitions };
     if ended {
         fetch.wait_max = Duration::ZERO;
     }
-    if is_empty || context.redirects {
+    if is_empty || redirect.is_some() {
         let looked_up = look_up(call.api, &fetch.partitions);
         if looked_up.iter().zip(&fetch.partitions).all(|(found, of)| !is_behind(found, of.from)) {
+            if let (Some(redirect), PartitionRole::Leads(epoch)) = (redirect, role) {
+                redirect.record(&call, epoch, requested.redirected(&looked_up), began);
+                context.redirects = true;
+            }
             metrics::fetch_answered(began.elapsed());
             context.read(call.api, role, &requested);
             return Ok(Reply::Now(respond(call.api.reader.sessions(), requested, looked_up, &context)));
         }
-        context.redirects = false;
     }
     let api = call.api.clone();
-    let again = (reads_here && !context.follows).then(|| fetch.partitions.clone());
     let held = api.settings.fetch_lockstep.then(|| api.lockstep.on_fetch(call.caller, &fetch, began.into())).flatten();
     Ok(Reply::later(async move {
-        let Reads { mut fetched, share, waited } = read(&api, (fetch, isolation), &mut requested, held, began).await;
-        if let Some(partitions) = again {
-            context.caught_up = recheck(&api, &partitions, &mut fetched).await;
+        let reading = read(&api, (fetch, isolation, is_limited), &mut requested, held, began);
+        let reads =
+            if context.follows { Box::pin(follower::while_serving(&api, reading)).await } else { Some(reading.await) };
+        let Reads { mut fetched, share, waited } = reads.unwrap_or_else(|| requested.refuse(&api, began));
+        if requested.readable().zip(&fetched).any(|(of, found)| is_behind(found, of.wanted.from)) {
+            context.caught_up = Box::pin(recheck(&api, &requested, &mut fetched, context.follows)).await;
         }
         context.read(&api, role, &requested);
         let encoded = respond(api.reader.sessions(), requested, fetched, &context);
@@ -135,25 +157,22 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }))
 }
 
-/// Returns the request's limits, within those of the node and of the client's quota.
-fn limits(call: &Call<'_>, request: &FetchRequest, reads_here: bool, began: Instant) -> Fetch {
+/// Returns the request's limits, within those of the node, the client's quota and the connection. Also returns whether
+/// the connection's is the lowest.
+fn limits(call: &Call<'_>, request: &FetchRequest, began: Instant) -> (Fetch, bool) {
     let allowed = fetch_bytes_max(call.api, call.caller, FETCH_SECONDS_MAX);
     let wait_max = Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(allowed);
-    Fetch {
-        partitions: Vec::new(),
-        wait_max: call.api.backlog.wait_max(wait_max, bytes_min, began),
-        bytes_min,
-        bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed),
-        // This also holds on the leader: the consumer may have read from a follower that applied an entry earlier.
-        may_be_ahead: reads_here,
-    }
+    let wait_max = call.api.backlog.wait_max(wait_max, bytes_min, began);
+    let requested = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed);
+    let bytes_max = requested.min(call.api.response_bytes_max(call.caller, began).max(bytes_min));
+    (Fetch { partitions: Vec::new(), wait_max, bytes_min, bytes_max, may_be_ahead: false }, bytes_max < requested)
 }
 
 /// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
 async fn read(
     api: &Api,
-    (mut fetch, isolation): (Fetch, Isolation),
+    (mut fetch, isolation, is_limited): (Fetch, Isolation, bool),
     requested: &mut FetchParams,
     held: Option<Hold>,
     began: Instant,
@@ -167,14 +186,26 @@ async fn read(
         fetch.wait_max = fetch.wait_max.saturating_sub(held_for);
     }
     let offsets = || api.log.read(Machine::offsets_view);
+    // A session serves its partitions in turn. Other clients rely on their own limit having room for all of them.
+    let takes_turns = is_limited && matches!(requested.session, FetchContext::Sessionless);
+    let passed_over = if takes_turns { api.reading.state().passed_over } else { None };
+    let first = passed_over.and_then(|next| fetch.partitions.iter().position(|of| of.partition == next)).unwrap_or(0);
+    fetch.partitions.rotate_left(first);
     let mut answered = api.reader.fetch_watching(fetch, isolation, &mut requested.watched, &offsets).await;
     checks::add_resumed(api, &mut requested.watched, &mut requested.partitions);
     answered.waited += held_for;
     let found = || answered.fetched.iter().flat_map(|found| &found.result);
+    let (bytes, now) = (found().map(|batches| batches.bytes).sum(), Instant::now());
     if found().any(|batches| batches.cut) {
-        api.backlog.seen(Instant::now());
+        api.backlog.seen(now);
     }
-    api.lockstep.answered(found().map(|batches| batches.bytes).sum(), Instant::now().into());
+    api.lockstep.answered(bytes, now.into());
+    let mut state = api.reading.state();
+    state.answered(bytes, now);
+    let had_no_room = |found: &&PartitionRead| found.result.as_ref().is_ok_and(|it| it.cut && it.bytes == 0);
+    state.passed_over = answered.fetched.iter().find(had_no_room).map(|found| found.partition);
+    let first = first.min(answered.fetched.len());
+    answered.fetched.rotate_right(first);
     answered
 }
 
@@ -199,17 +230,18 @@ fn certain(api: &Api, role: PartitionRole) -> bool {
 
 /// Rechecks the partitions whose fetch offset is past the end, after waiting for this leader to catch up with its
 /// followers. A consumer may have read an entry there that is not applied here yet. Returns false if the wait timed
-/// out.
-async fn recheck(api: &Api, partitions: &[FetchPartition], fetched: &mut [PartitionRead]) -> bool {
-    let behind = |(found, of): (&PartitionRead, &FetchPartition)| is_behind(found, of.from);
-    if !fetched.iter().zip(partitions).any(behind) {
+/// out. A follower only notes such an offset.
+async fn recheck(api: &Api, requested: &FetchParams, fetched: &mut [PartitionRead], follows: bool) -> bool {
+    let caught_up = follows || api.cluster.caught_up_with_followers().await;
+    let behind = fetched.iter_mut().zip(requested.readable()).filter(|(found, of)| is_behind(found, of.wanted.from));
+    if follows {
+        let first = behind.map(|(found, of)| (found.partition, of.wanted.from)).min();
+        first.inspect(|position| follower::note_past_end(api, *position));
         return true;
     }
-    let caught_up = api.cluster.caught_up_with_followers().await;
-    for ((found, of), now) in fetched.iter_mut().zip(partitions).zip(look_up(api, partitions)) {
-        if is_behind(found, of.from) {
-            *found = now;
-        }
+    for (found, of) in behind {
+        let of = FetchPartition { partition: found.partition, from: of.wanted.from, bytes_max: 0 };
+        *found = look_up(api, &[of]).swap_remove(0);
     }
     caught_up
 }
@@ -238,6 +270,13 @@ struct ResponseContext {
 }
 
 impl ResponseContext {
+    fn new(call: &Call<'_>, role: PartitionRole, isolation: Isolation) -> Self {
+        let (version, follows) = (call.version, matches!(role, PartitionRole::Follows(_)));
+        let has_hints = version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders();
+        let view = has_hints.then(|| call.api.cluster.view());
+        Self { version, isolation, redirects: false, follows, caught_up: true, certain: false, epoch: -1, view }
+    }
+
     /// Records the lease and the epoch. Call it after the read.
     fn read(&mut self, api: &Api, role: PartitionRole, requested: &FetchParams) {
         self.certain = certain(api, role);
@@ -254,11 +293,6 @@ impl ResponseContext {
     fn fences(&self, requested: &PartitionParams) -> bool {
         (0..self.epoch).contains(&requested.wanted.leader_epoch)
     }
-}
-
-/// Returns the followers to which the leader redirects a consumer in `rack`, if any.
-fn redirect(api: &Api, role: PartitionRole, reads_here: bool, rack: &str) -> Option<Redirect> {
-    if reads_here && matches!(role, PartitionRole::Leads(_)) { Redirect::to(rack, &api.cluster.status()) } else { None }
 }
 
 /// Attaches the memory share to the last in-memory piece, so that it is released when that piece has been written or

@@ -4,6 +4,7 @@
 //! partitions that the request names, and those of the session with records or an error.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use futures_util::FutureExt;
 use kafka_protocol::error::ResponseError as E;
@@ -59,8 +60,10 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let number = |given: i32| u64::try_from(given).unwrap_or(0);
     let wait_ms_max = if partitions.is_empty() { PAUSE.as_millis() as i32 } else { FETCH_WAIT_MS_MAX };
     let (wait_ms, records_max) = (number(request.max_wait_ms.min(wait_ms_max)), number(request.max_records));
+    let fitting = call.api.response_bytes_max(call.caller, Instant::now());
+    let fitting = fitting.max(number(request.min_bytes) as usize);
     let allowed = fetch_bytes_max(call.api, call.caller, SHARE_FETCH_SECONDS_MAX);
-    let bytes_max = (number(request.max_bytes) as usize).min(BYTES_MAX).min(allowed);
+    let bytes_max = (number(request.max_bytes) as usize).min(BYTES_MAX).min(allowed).min(fitting);
     let limits = Limits { bytes_min: bytes_max.min(number(request.min_bytes) as usize), bytes_max, records_max };
     let ((group, member), acks) = (key.clone(), exchange.take_acks());
     let first = move |located| -> Request {
@@ -182,7 +185,12 @@ async fn run(mut exchange: Exchange, key: SessionKey, limits: Limits, mut respon
             Step::Read(claims) => claims,
             Step::Done(acquired) => {
                 records::deliver(&mut exchange, acquired, batches);
-                return Some(exchange.encode());
+                let (reading, now) = (exchange.api.reading.clone(), Instant::now());
+                let (encoded, mut state) = (exchange.encode(), reading.state());
+                state.answered(encoded.iter().map(|piece| piece.len()).sum(), now);
+                // Only the leader serves share groups.
+                state.limit_to(1, now);
+                return Some(encoded);
             }
         };
         let read;

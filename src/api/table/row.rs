@@ -67,6 +67,11 @@ impl ApiRow {
         self.key == ApiKey::ShareFetch
     }
 
+    /// Returns whether its responses carry records.
+    pub(crate) fn is_fetch(&self) -> bool {
+        matches!(self.key, ApiKey::Fetch | ApiKey::ShareFetch)
+    }
+
     pub(super) const fn served_from(mut self, version: i16) -> Self {
         self.served_from = version;
         self

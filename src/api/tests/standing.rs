@@ -624,7 +624,7 @@ async fn a_leader_with_unapplied_entries_does_not_return_offset_out_of_range() {
     for (status, fetched, told) in [(status, 1, 0), (behind, 78, not_leader)] {
         api.cluster.pretended = Some(status);
         assert_eq!(fetch(&api, 11, 9, "rack-a", 5).await.0, fetched, "a consumer with a rack");
-        assert_eq!(fetch(&api, 11, 9, "", 5).await.0, 1, "one without has read from no follower");
+        assert_eq!(fetch(&api, 11, 9, "", 5).await.0, fetched, "one without may have been moved");
         let response: m::ListOffsetsResponse = ask(&api, ApiKey::ListOffsets, &listed, 5).await;
         assert_eq!(response.topics[0].partitions[0].error_code, told);
         let response: m::OffsetForLeaderEpochResponse = ask(&api, ApiKey::OffsetForLeaderEpoch, &of_epoch, 4).await;

@@ -68,7 +68,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: ListOffsetsRequest = call.decode("ListOffsets")?;
     let (api, version) = (call.api.clone(), call.version);
     let reads_files = request.topics.iter().flat_map(|topic| &topic.partitions).any(is_search);
-    if !reads_files && is_caught_up(&api) {
+    if !reads_files && api.cluster.is_level_with_followers() {
         return Ok(Reply::now(&list(&Lookup::new(&api), request, version), version));
     }
     Ok(Reply::later(async move {
@@ -141,7 +141,7 @@ fn times_named(request: &ListOffsetsRequest) -> BTreeMap<TopicName, BTreeMap<Par
 pub fn handle_leader_epoch(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: OffsetForLeaderEpochRequest = call.decode("OffsetForLeaderEpoch")?;
     let (api, version) = (call.api.clone(), call.version);
-    if is_caught_up(&api) {
+    if api.cluster.is_level_with_followers() {
         return Ok(Reply::now(&ends_of_epochs(&Lookup::new(&api), request), version));
     }
     Ok(Reply::later(async move {
@@ -167,12 +167,6 @@ fn ends_of_epochs(lookup: &Lookup, request: OffsetForLeaderEpochRequest) -> Offs
         OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
     });
     OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
-}
-
-/// Returns whether this node has applied everything that a consumer can have read from a follower. This is always true
-/// if it does not redirect consumers to followers.
-fn is_caught_up(api: &Api) -> bool {
-    !(api.settings.rack_aware_reads && api.names_leaders()) || api.cluster.is_level_with_followers()
 }
 
 /// The role and the visible log index that all partitions of a request are looked up with.

@@ -1,4 +1,4 @@
-//! Asks the other members directly whether they are up, how full their disks are, and what they know of the store.
+//! Asks the other members directly whether they are up, and about their disks, their readers and the store.
 //!
 //! Raft shows only which followers lag, and only on the leader. The disk status and then the store's report travel as
 //! the attachment of an overview. Older builds send and read only the first, or neither.
@@ -32,7 +32,7 @@ pub(in crate::log) async fn ask_members(
         };
         Some((id, tokio::time::timeout(within, ask).await.ok()?.ok()?.1))
     });
-    let (mut reached, mut store) = (Reached::from([(me, Some(own))]), peers.store_report.lock().clone());
+    let (mut reached, mut store) = (Reached::from([(me, Some(own))]), peers.report());
     for (id, attached) in futures_util::future::join_all(probes).await.into_iter().flatten() {
         let (disk, rest) = postcard::take_from_bytes(&attached).ok().unzip();
         reached.insert(id, disk);

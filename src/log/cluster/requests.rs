@@ -24,7 +24,7 @@ impl ClusterHandler for Membership {
                     // `probe` reads the attachment.
                     let disk = self.transfer.sequencer.disk_status();
                     let mut attached = postcard::to_extend(&disk, Vec::new()).expect("a Vec takes any number of bytes");
-                    serde_json::to_writer(&mut attached, &*self.peers.store_report.lock()).expect("it has no map");
+                    serde_json::to_writer(&mut attached, &self.peers.report()).expect("its keys are strings");
                     (Answer::Overview(self.overview_here()), Some(attached.into()))
                 }
             }

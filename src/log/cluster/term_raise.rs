@@ -30,7 +30,7 @@ impl Transfer {
         if !self.sequencer.hand_over(term) {
             return Err(TransferError::NotLeader);
         }
-        tracing::info!(term = term.0, wanted = wanted.0, "raising the term above the leader epochs of copied topics");
+        tracing::info!(term = term.0, wanted = wanted.0, "raising the term, so that clients see a higher leader epoch");
         self.give_up_lease(term).await;
         let stood = self.stand_again(term, wanted).await;
         self.sequencer.end_transfer();

@@ -69,6 +69,7 @@ impl Log {
         gauge!("katomic_raft_snapshot_last_success_timestamp_seconds").set(at);
         gauge!("katomic_raft_snapshot_size_bytes").set(written.state_bytes as f64);
         self.node.peers.catch_up().publish_metrics();
+        self.egress().report().publish_metrics();
         self.node.peers.cross_check().publish_metrics(self.node.sequencer.clock());
         gauge!("katomic_segments_damaged").set(self.damaged_segments() as f64);
         self.node.replica.segments().publish_damage_metrics();
@@ -78,6 +79,7 @@ impl Log {
 /// Registers the help texts of all metrics of the log.
 pub(crate) fn describe_metrics() {
     archive::describe_metrics();
+    crate::egress::describe_metrics();
     crate::log::cleanup::budgets::describe_metrics();
     peers::catch_up::describe_metrics();
     peers::cross_check::status::describe_metrics();

@@ -2,6 +2,7 @@
 
 mod cluster;
 pub(super) mod health;
+mod readers;
 mod storage;
 pub(super) mod stuck;
 mod wait;

@@ -33,6 +33,7 @@ use crate::log::checkpoint::Cut;
 use crate::log::entry::Node;
 use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::{self, TypeConfig};
+use crate::types::{LogIndex, Term};
 
 type AppendStream<'s> =
     Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
@@ -150,12 +151,15 @@ impl Client {
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let pieces = message::encode_append(&request, &self.peers.in_sync());
-        let class = self.class;
+        let (class, sent) = (self.class, crate::os::Instant::now());
+        let (committed, follower) = (index_of(request.leader_commit), (self.target, Term(request.vote.leader_id.term)));
+        self.peers.freshness.announce(committed);
+        self.peers.freshness.beat(follower, committed, index_of(request.prev_log_id), sent);
         let answered = match self.link(class).await {
             Ok(link) => link.exchange(message::APPEND, &pieces, ANSWER_WITHIN).await,
             Err(error) => Err(error),
         };
-        let appended = answered.and_then(appended);
+        let appended = answered.and_then(appended).inspect(|_| self.peers.egress.heard_peer(sent.elapsed()));
         self.drop_on_error(appended)
     }
 
@@ -202,6 +206,10 @@ impl Client {
             Some((item, goes_on.then_some((appends, idle))))
         })))
     }
+}
+
+fn index_of(id: Option<types::LogId>) -> LogIndex {
+    LogIndex(id.map_or(0, |id| id.index()))
 }
 
 fn unexpected(what: &str) -> RPCError<TypeConfig> {
@@ -299,6 +307,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     }
 
     async fn send(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> io::Result<()> {
+        self.link.peers.freshness.announce(index_of(request.leader_commit));
         let pieces = message::encode_append(request, &[]);
         let bytes = pieces.iter().map(Bytes::len).sum();
         // No commit waits for a learner, so its entries can be throttled.

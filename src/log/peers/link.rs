@@ -84,7 +84,7 @@ impl Link {
         }
         self.next_id += 1;
         let bytes = frame::write_steadily(&mut self.writer, kind, self.next_id, pieces, WRITE_WITHIN).await?;
-        self.peers.meters.sent.increment(bytes);
+        self.peers.count_sent(bytes);
         self.torn = false;
         Ok(self.next_id)
     }

@@ -19,6 +19,7 @@ pub mod catch_up;
 pub mod client;
 pub(super) mod cross_check;
 pub mod frame;
+mod freshness;
 pub(crate) mod handshake;
 mod heartbeat;
 pub mod link;
@@ -49,6 +50,7 @@ use super::raft::elections::Elections;
 use super::raft::lease::Lease;
 use super::raft::types::{RaftMetrics, StoredMembership};
 use super::sequencer::Raft;
+use crate::egress::{Egress, ReadReport};
 use crate::os::Instant;
 use crate::tls::PeerTransport;
 use crate::types::trees::CollectTree;
@@ -100,6 +102,8 @@ pub struct Peers {
     pub(in crate::log) store_report: Mutex<store_report::StoreReport>,
     elections: Elections,
     heartbeats: heartbeat::Heartbeats,
+    pub(in crate::log) freshness: freshness::Freshness,
+    pub(in crate::log) egress: Arc<Egress>,
     /// When a refused peer was last logged.
     refusal_logged: Mutex<Option<Instant>>,
     /// Whether this node, as the leader, adds the nodes that ask.
@@ -215,6 +219,8 @@ impl Peers {
             cross_check: CrossCheck::default(),
             elections: Elections::default(),
             heartbeats: heartbeat::Heartbeats::default(),
+            freshness: freshness::Freshness::default(),
+            egress: Arc::default(),
             refusal_logged: Mutex::default(),
             admits: AtomicBool::new(false),
             super_users: OnceLock::new(),
@@ -426,6 +432,17 @@ impl Peers {
             return progress;
         }
         Progress { in_sync: self.last_heard.lock().in_sync(self.identity.node_id), ..Progress::default() }
+    }
+
+    fn count_sent(&self, bytes: u64) {
+        self.meters.sent.increment(bytes);
+        self.egress.sent_to_peer(bytes);
+    }
+
+    /// Returns what this node reports of the store and of its readers.
+    pub(in crate::log) fn report(&self) -> store_report::StoreReport {
+        let reads = vec![ReadReport { node_id: self.identity.node_id, ..self.egress.report() }];
+        store_report::StoreReport { reads, ..self.store_report.lock().clone() }
     }
 
     /// Returns the number of open peer connections, incoming and outgoing.

@@ -27,7 +27,7 @@ use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, keep_alive};
 use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
 use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
-use crate::types::Term;
+use crate::types::{LogIndex, Term};
 
 /// How long an append may wait for the segment writer or for disk space. It is below the leader's response timeout.
 const BEHIND_MAX: Duration = Duration::from_secs(1);
@@ -230,7 +230,7 @@ async fn appends(
         }
         writer.write_all(&responses).await?;
         writer.flush().await?;
-        peers.meters.sent.increment(responses.len() as u64);
+        peers.count_sent(responses.len() as u64);
     }
     Ok(())
 }
@@ -267,7 +267,15 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("kind {} in a stream of appends", frame.kind)));
     }
     let (request, in_sync) = message::decode_append(frame.body).map_err(io::Error::other)?;
-    peers.last_heard.lock().hear(Term(request.vote.leader_id.term), in_sync, beat);
+    let term = Term(request.vote.leader_id.term);
+    // A leader without a quorum may have been replaced, and its commit index is then not the cluster's.
+    if let Some(committed) = request.leader_commit.filter(|_| beat)
+        && peers.membership(|it| in_sync.len() > it.voter_ids().count() / 2) == Some(true)
+    {
+        let interval = peers.elections.timing().heartbeat_interval;
+        peers.freshness.hear(term, LogIndex(committed.index()), interval, Instant::now());
+    }
+    peers.last_heard.lock().hear(term, in_sync, beat);
     Ok(request)
 }
 
@@ -297,7 +305,7 @@ async fn calls(
             other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of kind {other}"))),
         };
         let bytes = frame::write(&mut writer, kind, id, &pieces).await?;
-        peers.meters.sent.increment(bytes);
+        peers.count_sent(bytes);
         peers.meters.latency.record(came.elapsed());
     }
     Ok(())

@@ -1,8 +1,10 @@
-//! What a node knows of the object store's health. It travels as JSON, so that it can gain fields.
+//! What a node knows of the object store's health, and of its readers. It travels as JSON, so that it can gain fields.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+
+use crate::egress::ReadReport;
 
 /// The state of the store and the backup. Only the leader knows more than its own blocks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -16,6 +18,8 @@ pub struct StoreReport {
     pub missing: Vec<MissingRecords>,
     /// The number of all such records.
     pub missing_records: i64,
+    /// The reads of each node that reports them.
+    pub reads: Vec<ReadReport>,
 }
 
 /// The state of the backup.
@@ -67,6 +71,7 @@ impl StoreReport {
     pub(crate) fn merge(&mut self, other: Self) {
         self.backup = self.backup.or(other.backup);
         self.blocked.extend(other.blocked);
+        self.reads.extend(other.reads);
         if self.missing.is_empty() {
             (self.missing, self.missing_records) = (other.missing, other.missing_records);
         }

@@ -61,7 +61,11 @@ impl FileRange {
     /// # Errors
     /// `WouldBlock` if the socket's buffer is full, or any other error of the file or the socket.
     pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
-        let sent = match self.file.send(socket, self.position, self.len) {
+        self.send_at_most(socket, usize::MAX)
+    }
+
+    pub(crate) fn send_at_most(&mut self, socket: BorrowedFd<'_>, bytes_max: usize) -> io::Result<usize> {
+        let sent = match self.file.send(socket, self.position, self.len.min(bytes_max)) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             sent => sent,
         };

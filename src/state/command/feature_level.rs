@@ -41,6 +41,8 @@ impl FeatureLevel {
     pub(crate) const AGEING: Self = Self(4);
     /// The view `__consumer_offsets`, and offsets that groups commit for it.
     pub(crate) const OFFSETS_TOPIC: Self = Self(4);
+    /// Followers serve consumers without a rack.
+    pub(crate) const SPREAD: Self = Self(4);
     /// The highest level that this build reads.
     pub const LATEST: Self = Self::EARLY_QUEUES;
 }

@@ -115,6 +115,13 @@ impl Lockstep {
         })
     }
 
+    /// Returns whether this connection's client works in lockstep.
+    pub(in crate::api) fn is_shown(&self) -> bool {
+        let mut is_shown = false;
+        self.with_own(|fetching| is_shown = fetching.rounds.are_lockstep());
+        is_shown
+    }
+
     /// Adds partitions that were idle when the fetch began, with their fetch offsets.
     pub(in crate::api) fn also_fetched(&self, from: impl Iterator<Item = (TopicPartition, Offset)>) {
         self.with_own(|fetching| fetching.rounds.also_fetched(from));

@@ -93,6 +93,10 @@ impl Rounds {
         held.then(|| 2 * self.usual)
     }
 
+    pub(super) fn are_lockstep(&self) -> bool {
+        self.shown >= ROUNDS_SHOWN
+    }
+
     pub(super) fn also_fetched(&mut self, from: impl Iterator<Item = (TopicPartition, Offset)>) {
         if let Some(round) = &mut self.current {
             round.from.extend(from.take(PARTITIONS_MAX));

@@ -1,0 +1,170 @@
+//! Remembers redirects, so that a client which cannot read from its follower is not sent there again and again.
+//!
+//! A client that comes back with the offsets at which it left stays on the leader for five minutes. The offsets belong
+//! to a connection, because the consumers of one host often share a client id. A closed connection leaves them to the
+//! client's next one.
+
+use std::hash::{BuildHasher, RandomState};
+use std::time::{Duration, Instant};
+
+use hashlink::LinkedHashMap;
+use parking_lot::Mutex;
+
+use crate::api::Caller;
+use crate::leader::request::Client;
+use crate::read::sessions::{Named, Wanted};
+use crate::types::Offset;
+
+const STAYS_FOR: Duration = Duration::from_secs(300);
+/// Clients ask the leader again after five minutes. If a partition had no records, so late a return proves nothing.
+pub(in crate::api) const REDIRECT_HOLDS_FOR: Duration = Duration::from_secs(240);
+/// A closed connection's offsets outlast those five minutes.
+const LEFT_FOR: Duration = Duration::from_secs(360);
+/// The most partitions of an open and of a closed connection. Partitions come back together, so the newest suffice.
+const PARTITIONS_MAX: usize = 256;
+const LEFT_PARTITIONS_MAX: usize = 16;
+/// The most clients in each table. The oldest make room.
+const CLIENTS_MAX: usize = 4096;
+
+/// What a fetch shows of earlier redirects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::api) enum Return {
+    WithProgress,
+    WithoutProgress,
+}
+
+/// The redirects of one connection.
+#[derive(Debug, Default)]
+pub(in crate::api) struct Redirects {
+    /// A hash of its client, whose id may be long.
+    client: u64,
+    epoch: i32,
+    /// Each partition's offset, and when that expires.
+    partitions: LinkedHashMap<Named, (Offset, Option<Instant>)>,
+    /// It was redirected, and no partition has come back since.
+    is_away: bool,
+}
+
+impl Redirects {
+    /// Records a partition's redirect.
+    pub fn add(&mut self, named: Named, from: Offset, has_records: bool, now: Instant) {
+        self.partitions.insert(named, (from, (!has_records).then(|| now + REDIRECT_HOLDS_FOR)));
+        trim(&mut self.partitions, PARTITIONS_MAX);
+    }
+
+    /// Sets whether the connection reads from a follower, and returns whether that is a change.
+    pub fn set_away(&mut self, is_away: bool) -> bool {
+        std::mem::replace(&mut self.is_away, is_away) != is_away
+    }
+
+    /// Checks whether a fetch brings redirected partitions back. A new epoch does so without any fault of a follower.
+    pub fn check(&mut self, epoch: i32, fetched: &[(Named, Wanted)], now: Instant) -> Option<Return> {
+        if self.epoch != epoch {
+            *self = Self { client: self.client, epoch, ..Self::default() };
+        }
+        if self.partitions.is_empty() {
+            return None;
+        }
+        let mut found = None;
+        for (named, wanted) in fetched {
+            let Some((from, expires)) = self.partitions.remove(named) else { continue };
+            if from != wanted.from || expires.is_some_and(|at| at < now) {
+                self.partitions.clear();
+                return Some(Return::WithProgress);
+            }
+            found = Some(Return::WithoutProgress);
+        }
+        found
+    }
+}
+
+fn trim<K: std::hash::Hash + Eq, V>(table: &mut LinkedHashMap<K, V>, most: usize) {
+    while table.len() > most {
+        table.pop_front();
+    }
+}
+
+/// What outlives a connection.
+#[derive(Debug, Default)]
+pub(in crate::api) struct Clients {
+    hasher: RandomState,
+    /// Until when each stays on the leader.
+    staying: Mutex<LinkedHashMap<u64, Instant>>,
+    left: Mutex<LinkedHashMap<u64, (Redirects, Instant)>>,
+}
+
+impl Clients {
+    /// Returns the redirects with which a connection begins.
+    pub(super) fn connect(&self, caller: &Caller, now: Instant) -> Redirects {
+        let client = self.hasher.hash_one(Client::of(caller));
+        let left = self.left.lock().remove(&client).filter(|(_, until)| now < *until);
+        left.map_or_else(|| Redirects { client, ..Redirects::default() }, |(redirects, _)| redirects)
+    }
+
+    pub(super) fn disconnect(&self, mut redirects: Redirects, now: Instant) {
+        if !redirects.partitions.is_empty() {
+            redirects.partitions = redirects.partitions.into_iter().rev().take(LEFT_PARTITIONS_MAX).collect();
+            let mut left = self.left.lock();
+            left.insert(redirects.client, (redirects, now + LEFT_FOR));
+            trim(&mut left, CLIENTS_MAX);
+        }
+    }
+
+    /// Records a return. Progress ends a stay, because a client's idle partitions may come back before its busy ones.
+    pub fn returned(&self, of: &Redirects, how: Return, now: Instant) {
+        let mut staying = self.staying.lock();
+        match how {
+            Return::WithProgress if of.is_away => {}
+            Return::WithProgress => _ = staying.remove(&of.client),
+            Return::WithoutProgress => _ = staying.insert(of.client, now + STAYS_FOR),
+        }
+        trim(&mut staying, CLIENTS_MAX);
+    }
+
+    /// Returns whether this connection's client must not be redirected.
+    pub fn stays(&self, of: &Redirects, now: Instant) -> bool {
+        self.staying.lock().get(&of.client).is_some_and(|until| now < *until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::read::sessions::TopicKey;
+
+    fn at(partition: i32, offset: i64) -> (Named, Wanted) {
+        ((TopicKey::Name("t".into()), partition), Wanted { from: Offset(offset), bytes_max: 1, leader_epoch: -1 })
+    }
+
+    #[test]
+    fn a_return_shows_progress_unless_it_has_the_offsets_of_the_redirect() {
+        let now = Instant::now();
+        for (fetched, epoch, seconds, expected) in [
+            (vec![at(2, 5)], 0, 1, None),
+            (vec![at(0, 5)], 0, 300, Some(Return::WithoutProgress)),
+            (vec![at(0, 5)], 1, 1, None),
+            (vec![at(1, 5), at(0, 6)], 0, 1, Some(Return::WithProgress)),
+            (vec![at(1, 5)], 0, 30, Some(Return::WithoutProgress)),
+            (vec![at(1, 5)], 0, 300, Some(Return::WithProgress)),
+        ] {
+            let mut redirects = Redirects::default();
+            redirects.add(at(0, 5).0, Offset(5), true, now);
+            redirects.add(at(1, 5).0, Offset(5), false, now);
+            assert_eq!(redirects.check(epoch, &fetched, now + Duration::from_secs(seconds)), expected, "{fetched:?}");
+        }
+    }
+
+    #[test]
+    fn a_client_that_returns_on_a_new_connection_without_progress_stays_for_five_minutes() {
+        let (clients, caller, now) = (Clients::default(), Caller::this_node(), Instant::now());
+        let mut first = clients.connect(&caller, now);
+        first.add(at(0, 5).0, Offset(5), true, now);
+        assert_eq!(clients.connect(&caller, now).check(0, &[at(0, 5)], now), None, "another consumer with its id");
+        clients.disconnect(first, now);
+        let mut next = clients.connect(&caller, now);
+        let how = next.check(0, &[at(0, 5)], now).unwrap();
+        clients.returned(&next, how, now);
+        let third = clients.connect(&caller, now);
+        assert_eq!([now, now + STAYS_FOR].map(|then| clients.stays(&third, then)), [true, false]);
+    }
+}

@@ -1,0 +1,38 @@
+//! The methods of [`Log`] that say which nodes may serve consumers.
+
+use std::sync::Arc;
+
+use crate::egress::Egress;
+use crate::log::{Log, Member};
+use crate::os::Instant;
+use crate::types::LogIndex;
+
+impl Log {
+    /// Returns this node's outgoing link, which Raft and the clients share.
+    pub(crate) fn egress(&self) -> &Arc<Egress> {
+        &self.node.peers.egress
+    }
+
+    /// Returns whether this node follows a leader, and shows what was committed 2 s ago.
+    pub(crate) fn is_fresh(&self) -> bool {
+        let visible = self.node.replica.segments().visible();
+        visible.is_some_and(|visible| self.node.peers.freshness.is_fresh(visible, Instant::now()))
+    }
+
+    /// Returns whether this node is about to be restarted.
+    pub(crate) fn is_in_maintenance(&self) -> bool {
+        self.node.sequencer.maintenance() == Some(self.node.me.node_id)
+    }
+
+    /// Returns the followers to which this leader may send consumers.
+    pub(crate) fn fresh_followers(&self) -> Vec<u64> {
+        let (freshness, now) = (&self.node.peers.freshness, Instant::now());
+        let is_fresh = |it: &Member| it.matched.is_some_and(|index| freshness.takes_readers(it.node_id, index, now));
+        self.status().members.iter().filter(|it| it.voter && it.in_sync && is_fresh(it)).map(|it| it.node_id).collect()
+    }
+
+    /// Returns the last index that a consumer can have read from a follower of this leader.
+    pub(crate) fn announced(&self) -> LogIndex {
+        self.node.peers.freshness.announced()
+    }
+}
