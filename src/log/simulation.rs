@@ -141,6 +141,16 @@ impl Log {
     }
 }
 
+/// Returns whether a follower would serve consumers.
+pub fn is_fresh(log: &Log) -> bool {
+    log.is_fresh()
+}
+
+/// Returns the ids of the followers to which a leader would send consumers.
+pub fn fresh_followers(log: &Log) -> Vec<u64> {
+    log.fresh_followers()
+}
+
 /// Does what `katomic txn abort --next-commit` does. Returns whether the leader knows the id.
 pub fn abort_next_commit(log: &Log, transactional_id: &str) -> bool {
     log.abort_next_commit(transactional_id).is_ok()

@@ -7,6 +7,7 @@ pub mod dense_offsets;
 pub mod duplicate;
 pub mod durable_majority;
 pub mod everything_ends;
+pub mod freshness;
 pub mod lost_write;
 pub mod markers;
 pub mod mirrors;

@@ -21,7 +21,7 @@ fn is_written(answer: Option<&Response>) -> bool {
 
 impl Stage {
     /// Sends a batch without a producer id to the second partition.
-    fn send_bytes(&mut self, conn: ConnId, bytes: usize) -> RequestId {
+    pub(super) fn send_bytes(&mut self, conn: ConnId, bytes: usize) -> RequestId {
         let (request, _) = self.plain(Pair { producer_id: -1, epoch: -1 }, self.at(1), (-1, 1));
         self.send(conn, enlarged(request, bytes))
     }

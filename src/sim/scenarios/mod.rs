@@ -5,6 +5,7 @@ mod budgets;
 mod bulk;
 mod duplicates;
 mod epochs;
+mod freshness;
 mod fused;
 mod groups;
 mod latency;

@@ -17,6 +17,7 @@ use katomic::types::{TopicId, TopicPartition};
 
 use super::clients::{Actor, Client};
 use super::faults::{self, Fault};
+use super::invariants::freshness::{self, Timeline};
 use super::mutants::Mutant;
 use super::network::{Conn, ConnId, Links, RequestId};
 use super::node::NodeId;
@@ -115,6 +116,7 @@ pub struct World {
     /// The `client.id` of those that have one.
     pub client_ids: BTreeMap<usize, Arc<str>>,
     pub oracle: Oracle,
+    pub timeline: Timeline,
     pub trace: Trace,
     /// Topics by name, as Metadata would list them.
     pub topics: BTreeMap<&'static str, (TopicId, i32)>,
@@ -162,6 +164,7 @@ impl World {
             clients: Vec::new(),
             client_ids: BTreeMap::new(),
             oracle: Oracle { states: setup.has_store.then(Vec::new), ..Oracle::default() },
+            timeline: Timeline::default(),
             trace: Trace::new(),
             topics: BTreeMap::new(),
             probed: BTreeMap::new(),
@@ -267,6 +270,7 @@ impl World {
             Event::Tick => {
                 self.network.deliver(self.now_us, &mut self.links);
                 self.nodes().for_each(|node| self.run_node(node));
+                freshness::ticked(self);
                 self.after(1_000, Event::Tick);
             }
             Event::Arrive(conn) => self.arrive(conn),
