@@ -145,7 +145,7 @@ fn settings(words: &[String], may_be_apart: bool, findings: &mut Findings) -> BT
         let Some((key, value)) = findings.note(pair.ok_or_else(|| ConfigError::bad("--set", word, "KEY=VALUE"))) else {
             continue;
         };
-        if let Some(reason) = crate::config::settings::Settings::reason_to_skip(key, value) {
+        if let Some(reason) = Settings::reason_to_skip(key, value) {
             findings.warn(key, reason);
             continue;
         }

@@ -89,3 +89,30 @@ fn a_cluster_config_update_with_one_invalid_setting_changes_nothing_and_gives_th
     assert_eq!([put(admin, &json!({ "upsrt": {} })).0, get(admin, "?key=no_such_name").0], [400, 400]);
     assert_eq!(get(admin, "?include_defaults=false").1, json!({}));
 }
+
+#[test]
+fn redpandas_limit_on_sent_bytes_is_followed_and_null_lifts_it() {
+    let (own, alias) = ("katomic.network.out.bytes.per.second", "kafka_throughput_limit_node_out_bps");
+    let Some(broker) = Broker::own(&[&format!("{alias}=5000000")]) else { return };
+    let (admin, mut client) = (broker.admin().unwrap(), broker.connect());
+    let node_id = broker.json("/v1/overview/nodes")["node_id"].to_string();
+    for (change, shown, stored) in [
+        (json!({ "upsert": { alias: "1MB" } }), json!(1_000_000), "1000000"),
+        (json!({ "upsert": { alias: null } }), Value::Null, "-1"),
+        (json!({ "remove": [alias] }), json!(5_000_000), "5000000"),
+    ] {
+        assert_eq!(put(admin, &change).0, 200, "{change}");
+        assert_eq!(get(admin, "").1.get(alias), Some(&shown));
+        assert_eq!(described(&mut client, BROKER, &node_id, own), stored);
+    }
+    let (code, reasons) = put(admin, &json!({ "upsert": { alias: 0 } }));
+    assert!(code == 400 && reasons[alias].as_str().unwrap().contains("at least 16384"), "{reasons}");
+}
+
+#[test]
+fn a_node_skips_a_tiny_limit_under_redpandas_name_with_a_warning() {
+    let Some(broker) = Broker::own(&["kafka_throughput_limit_node_out_bps=1"]) else { return };
+    until("the warning", || broker.log().contains("neither null nor at least 16384"));
+    let own = "katomic.network.out.bytes.per.second";
+    assert_eq!(get(broker.admin().unwrap(), &format!("?key={own}")).1[own], -1);
+}
