@@ -790,11 +790,66 @@ def clients():
                 ("{{group}}", "bottomk(10, min by (group) (katomic_group_retention_min_ratio{@}) <= 1)"),
                 max=1,
             ),
+            *read_panels(),
             *queue_panels(),
             *http_panels(),
             *link_panels(),
         ],
     )
+
+
+def read_panels() -> list[dict]:
+    def moves(reasons: str) -> str:
+        return f"sum by (reason) (increase(katomic_reader_moves_total{{@,reason{reasons}}}[$__rate_interval]))"
+
+    of_leader = '"network_full|rack"'
+    return [
+        row("Reads on every node"),
+        graph(
+            "Bytes served, by node",
+            "Bps",
+            "Fetch responses per second. The leader serves all consumers without a rack until its network link is full.",
+            ("{{instance}}", "rate(katomic_fetch_sent_bytes_total{@}[$__rate_interval])"),
+        ),
+        graph(
+            "Network full",
+            "percentunit",
+            "Share of the time in which a node's consumers wanted more than it could send. If all nodes stay full, "
+            "add nodes or bandwidth.",
+            ("{{instance}}", "avg_over_time(katomic_network_full{@}[$__rate_interval])"),
+            max=1,
+        ),
+        graph(
+            "Pace of large responses",
+            "Bps",
+            "The rate to which a node holds large responses, so that commits do not wait behind them. It follows "
+            "katomic.network.out.bytes.per.second, or a queue in the network. 0 means no limit.",
+            ("{{instance}}", "katomic_fetch_limit_bytes_per_second{@}"),
+        ),
+        graph(
+            "Connections sent to followers",
+            "short",
+            "network_full: the leader's network link was full. rack: a follower is in the client's rack.",
+            ("{{reason}}", moves(f"=~{of_leader}")),
+        ),
+        graph(
+            "Connections back at the leader",
+            "short",
+            "no_progress: the client got no record, and may be unable to reach the follower. stale: the follower was "
+            "behind. light: little was read for a minute. stopping: a planned stop or maintenance. past_end: the "
+            "follower did not have the offset yet. not_allowed: a setting or a quota keeps the client on the leader.",
+            ("{{reason}}", moves(f"!~{of_leader}")),
+        ),
+        graph(
+            "Stale followers",
+            "short",
+            "1 while a follower lacks what was committed 2 s ago, and so serves no consumer. If that lasts, check its "
+            "network, disk and CPU.",
+            ("{{instance}}", "max_over_time(katomic_follower_stale{@}[$__rate_interval])"),
+            steps=True,
+            max=1,
+        ),
+    ]
 
 
 def http_panels() -> list[dict]:

@@ -1,7 +1,7 @@
 # promtool test rules: every alert fires when it should, and when nearly so, none does. All rules see every series here, and
 # `firing` counts the alerts that fire, so a test fails by a false alarm of another rule, too.
 rule_files: [../alerts/cluster.yaml, ../alerts/storage.yaml, ../alerts/clients.yaml, ../alerts/retention.yaml, ../alerts/outbox.yaml,
-  ../alerts/security.yaml, ../alerts/backup.yaml, ../alerts/link.yaml, ../alerts/queues.yaml]
+  ../alerts/security.yaml, ../alerts/backup.yaml, ../alerts/link.yaml, ../alerts/queues.yaml, ../alerts/reads.yaml]
 evaluation_interval: 30s
 tests:
   # ---- a healthy cluster, for three hours -------------------------------------------------------------------------------------
@@ -650,3 +650,42 @@ tests:
       - expr: *jobs
         eval_time: 22m
         exp_samples: [{labels: '{alertname="KatomicTransactionalIdsRefused",job="katomic"}', value: 1}]
+  # ---- reads ------------------------------------------------------------------------------------------------------------------
+  - name: a follower that is mostly stale warns, and one that catches up after a restart does not
+    interval: 1m
+    input_series:
+      - {series: 'katomic_follower_stale{job="katomic",instance="b"}', values: '0x9 1x2 0x9 1x3 0 1x3 0 1x3 0x10'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 15m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 33m
+        exp_samples: [{labels: '{alertname="KatomicFollowerStale",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 43m, exp_samples: []}
+  - name: one client that keeps returning without a record warns, and many that return once do not
+    interval: 1m
+    input_series:
+      - {series: 'katomic_reader_moves_total{job="katomic",instance="a",reason="no_progress"}', values: '0x4 50x29 51x5 52x5 53x5 54x5 55x20'}
+      - {series: 'katomic_reader_moves_total{job="katomic",instance="a",reason="network_full"}', values: '0+9x80'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 14m, exp_samples: []}
+      - {expr: *jobs, eval_time: 30m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 58m
+        exp_samples: [{labels: '{alertname="KatomicClientsCannotReachFollowers",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 75m, exp_samples: []}
+  - name: a full network warns after half an hour, on all nodes or on the leader, but not on one follower
+    interval: 1m
+    input_series:
+      - {series: 'katomic_raft_is_leader{job="katomic",instance="a"}', values: '1x150'}
+      - {series: 'katomic_raft_is_leader{job="katomic",instance="b"}', values: '0x150'}
+      - {series: 'katomic_network_full{job="katomic",instance="a"}', values: '1x99 0x50'}
+      - {series: 'katomic_network_full{job="katomic",instance="b"}', values: '1x49 0x49 1x50'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 29m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="KatomicNetworkFullOnAllNodes",job="katomic"}', value: 1}]
+      - expr: *jobs
+        eval_time: 90m
+        exp_samples: [{labels: '{alertname="KatomicNetworkFullOnLeader",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 145m, exp_samples: []}

@@ -24,7 +24,7 @@ EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 # This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
-# stuck producer or damage that lasts. promtool's tests alone show these.
+# reads from followers, stuck producer or damage that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
@@ -32,7 +32,8 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicStoreMissingRecords", "KatomicLinkFallingBehind", "KatomicLinkOffsetsOld", "KatomicLinkStopped",
              "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged",
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
-             "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused"}
+             "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicFollowerStale",
+             "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader"}
 
 began = time.monotonic()
 
