@@ -1,7 +1,7 @@
 //! Endpoints that show and change the cluster's membership. `log` implements the changes ([`Change`]).
 //!
 //! - `GET /v1/cluster/status` returns the leader, this node's feature levels, and each member with its progress,
-//!   `is_down` and `disk`. `store` has the state of the object store and the backup.
+//!   `is_down`, `disk` and `reads`. `store` has the state of the object store and the backup.
 //! - `POST /v1/cluster/nodes` with `{"address": "host:port", "node_id": 4}` adds a node. The id is optional.
 //! - `DELETE /v1/cluster/nodes/{id}`, or `PUT` or `POST /v1/brokers/{id}/decommission`, removes a node.
 //! - `POST /v1/cluster/transfer_leadership` with `{"to": 2}` moves leadership. The target is optional.
@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 use super::{AdminState, Modules};
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::membership::{Change, Changed, MembershipError};
+use crate::log::peers::store_report::StoreReport;
 
 /// How long a member may take to answer before it counts as down.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
@@ -57,7 +58,7 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));
     let levels = rooms.log.feature_levels();
     value["feature_level"] = json!({ "current": levels.current, "supported": levels.supported, "max": levels.allowed });
-    value["store"] = json!(store);
+    value["store"] = store_status(&store);
     value["store"]["problems"] = store.problems().into_iter().map(|(_, message)| message).collect();
     value["link_problem"] = json!(super::link::problem(&rooms.log).map(|(_, message)| message));
     let maintenance = rooms.log.maintenance();
@@ -68,8 +69,16 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
         // A member that is in sync with the leader is up, even if the probe did not reach it.
         member["is_down"] = json!(answer.is_none() && !(is_from_leader && member["in_sync"] == true));
         member["disk"] = json!(answer);
+        let reads = store.reads.iter().find(|reads| member["node_id"] == reads.node_id);
+        member["reads"] = json!(reads);
     }
     value
+}
+
+/// Returns the part of a report that is about the store.
+pub(super) fn store_status(report: &StoreReport) -> Value {
+    let StoreReport { backup, blocked, missing, missing_records, reads: _ } = report;
+    json!({ "backup": backup, "blocked": blocked, "missing": missing, "missing_records": missing_records })
 }
 
 /// Returns a node's maintenance status in Redpanda's format. `errors` means that it leads and no other node can.

@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::AdminState;
-use super::cluster::{log, maintenance_status, refused};
+use super::cluster::{log, maintenance_status, refused, store_status};
 use crate::config::address::Address;
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::probe::Reached;
@@ -65,7 +65,7 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     };
     let mut health = health(&status, partitions, &disks);
     reasons.extend(store.problems().into_iter().map(|(reason, _)| reason));
-    health["store"] = json!(store);
+    health["store"] = store_status(&store);
     for reason in reasons {
         health["is_healthy"] = json!(false);
         health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));

@@ -11,6 +11,7 @@ const SCRIPT: &str = concat!(
     "'use strict';\n",
     include_str!("script/elements.js"),
     include_str!("script/requests.js"),
+    include_str!("script/reads.js"),
     include_str!("script/nodes.js"),
     include_str!("script/values.js"),
     include_str!("script/entries.js"),

@@ -2,7 +2,7 @@
 //!
 //! | path | returns |
 //! |---|---|
-//! | `/v1/overview/nodes` | this node, and the cluster's members with their disks |
+//! | `/v1/overview/nodes` | this node, and the cluster's members with their disks and reads |
 //! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects, open transactions and writers with that text |
 //! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |

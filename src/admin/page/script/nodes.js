@@ -15,13 +15,17 @@ const showState = ({ members, leader, store }, isPaused) => {
   const behind = members.filter(one => leader != null && one.voter && !one.in_sync && !one.is_down);
   const full = members.filter(one => one.disk?.is_full);
   const low = members.filter(one => isLow(one.disk) && !one.disk.is_full);
+  const stale = members.filter(one => leader != null && one.reads?.is_stale && !behind.includes(one));
+  const isNetworkFull = members.some(one => one.reads) && members.every(one => one.is_down || one.reads?.is_full);
   const named = (label, all) => all.length ? `${label}: ${all.map(one => `node ${one.node_id}`).join(', ')}. ` : '';
   const inSync = leader != null && !behind.length && !down.some(one => one.voter);
   const isBad = !inSync || down.length || full.length || store.problems.length;
-  byId('state').className = isBad ? 'bad' : low.length || isPaused || store.blocked.length ? 'warn' : '';
+  const isWarning = low.length || isPaused || store.blocked.length || stale.length || isNetworkFull;
+  byId('state').className = isBad ? 'bad' : isWarning ? 'warn' : '';
   replace(byId('state'), [
     leader == null ? 'No node leads: nothing can be written. ' : `Node ${leader} leads. `,
     inSync ? 'All voters are in sync. ' : '', named('Down', down), named('Behind', behind), named('Low on disk', low),
+    named('Too stale to serve consumers', stale), isNetworkFull ? 'Every node\'s network is full. ' : '',
     full.map(one => `The disk of node ${one.node_id} is full: ${space(one.disk)} are free, `
       + `and ${size(one.disk.min_free_bytes)} must stay free. `),
     store.backup ? `The backup is ${store.backup.age_seconds.toFixed(1)} s ${store.backup.is_behind ? 'behind' : 'old'}. ` : '',
@@ -69,7 +73,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused, link:
     ['used', one => usage(one.disk)],
     ['clients connect to', one => name(one.kafka), 'text'],
     ['entries behind', one => count(one.lag), 'number'],
-  ]), linkStatus && linkSection(linkStatus)]);
+  ]), readsSection(cluster), linkStatus && linkSection(linkStatus)]);
 };
 
 const loadNodes = async () => {
