@@ -4,9 +4,9 @@
 //!  sockets ─ TCP_INFO ─▶ signal ─▶ control ─▶ bytes per second ─▶ bucket ─▶ turns of each connection's sender
 //! ```
 //!
-//! Readers with a backlog fill every queue on the link, and Raft's entries and the responses to commits then wait behind
-//! their records. So large responses go slightly slower than the link, and nothing else ever waits here. See decision 15
-//! in `docs/decisions/`.
+//! Readers with a backlog fill every queue on the link, and Raft's entries and the responses to commits then wait
+//! behind their records. So large responses go slightly slower than the link, and nothing else ever waits here. See
+//! decision 15 in `docs/decisions/`.
 //!
 //! Begin reading at `Egress::adjust`, which runs twenty times a second.
 

@@ -30,7 +30,7 @@ const LOADED_BYTES_MAX: usize = 256 << 10;
 pub struct WriteQueue {
     pieces: VecDeque<ReadPiece>,
     bytes: usize,
-    /// For each response, its unwritten bytes, the bytes that it holds in memory until it is fully written, and its kind.
+    /// For each response, its unwritten bytes, those that it holds in memory until it is fully written, and its kind.
     answers: VecDeque<(usize, usize, ResponseKind)>,
     sender: Sender,
     /// The bytes that the responses of all connections hold in memory.

@@ -268,8 +268,8 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
     }
     let (request, in_sync) = message::decode_append(frame.body).map_err(io::Error::other)?;
     let term = Term(request.vote.leader_id.term);
-    // A leader without a quorum may have been replaced, and its commit index is then not the cluster's.
-    if let Some(committed) = request.leader_commit.filter(|_| beat)
+    // A leader's commit index may be old before its first commit, and when it has lost its quorum.
+    if let Some(committed) = request.leader_commit.filter(|id| beat && index_and_term(id).1 == term)
         && peers.membership(|it| in_sync.len() > it.voter_ids().count() / 2) == Some(true)
     {
         let interval = peers.elections.timing().heartbeat_interval;

@@ -1,8 +1,8 @@
 //! Limits a response to what its connection takes in about a second.
 //!
-//! One response holds all of a consumer's partitions, up to 50 MB. On a shared link it can outlast the client's timeout,
-//! and is then dropped and fetched again without end. Only the next fetch proves that a response has arrived, because
-//! sockets and proxies buffer megabytes.
+//! One response holds all of a consumer's partitions, up to 50 MB. On a shared link it can outlast the client's
+//! timeout, and is then dropped and fetched again without end. Only the next fetch proves that a response has arrived,
+//! because sockets and proxies buffer megabytes.
 
 use std::time::Instant;
 
