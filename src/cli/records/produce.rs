@@ -29,7 +29,7 @@ const LINE_BYTES_MAX: usize = REQUEST_BYTES_MAX - (1 << 20);
 /// How long parsed records that follow each other within [`LINGER`] may wait in all.
 const RUN_MAX: Duration = Duration::from_millis(250);
 /// How many topics of the input keep their connections.
-const SENDERS_MAX: usize = 32;
+const SENDERS_MAX: usize = 128;
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The arguments of `topic produce`.
@@ -318,46 +318,69 @@ pub(in crate::cli) fn produce_parsed(
     prepare: &dyn Fn(&str) -> Result<(), String>,
 ) -> Result<(), String> {
     let records = layout.read_stdin(LINE_BYTES_MAX);
-    let mut senders: BTreeMap<String, (Sender<'_>, Vec<i32>)> = BTreeMap::new();
-    let (mut number, mut printed) = (0_u64, 0_u64);
-    let mut next: Option<Result<Parsed, String>> = None;
-    while let Some(first) = next.take().or_else(|| records.recv().ok()) {
-        let first =
-            first.map_err(|why: String| format!("record {}: {why}; those before it are written", number + 1))?;
-        let (named, topic) = (first.topic.clone(), first.topic.clone().unwrap_or_else(|| args.name.clone()));
-        let (mut sender, partitions) = match senders.remove(&topic) {
-            Some(known) => known,
-            None => {
-                prepare(&topic)?;
-                let mut client = Client::leader(at)?;
-                let partitions = client.partitions(&topic, &[])?;
-                (Sender::new(at, client, &topic, args.compression as i16, args.limits)?, partitions)
-            }
-        };
-        // One topic is written at a time, so that an error leaves no gap in another.
+    let mut topics = Destinations { at, args, prepare, senders: BTreeMap::new(), number: 0, printed: 0 };
+    while let Ok(first) = records.recv() {
         let began = Instant::now();
-        let mut run = Some(first);
-        let mut sent = Ok(());
-        while let Some(record) = run.take().filter(|_| sent.is_ok()) {
-            number += 1;
-            let key = record.key.as_deref().or(args.key.as_deref().map(str::as_bytes));
-            let chosen = key.map_or(sender.rounds % partitions.len(), |key| partition_of(key, partitions.len()));
-            // As in rpk, the input's partition counts only together with the flag.
-            let partition = args.partition.map_or(partitions[chosen], |given| record.partition.unwrap_or(given));
-            let value = (!args.tombstone || !record.value.is_empty()).then_some(&record.value[..]);
-            let headers = encode_headers(&[&args.header[..], &record.headers[..]].concat());
-            let content = Content { key, value, encoded_headers: &headers };
-            sent = sender.stamp(record.timestamp).and_then(|()| sender.push(partition, number, content));
-            print_stored(&mut sender, args, &mut printed)?;
-            match records.recv_timeout(LINGER) {
-                Ok(Ok(more)) if more.topic == named && began.elapsed() < RUN_MAX => run = Some(more),
-                other => next = other.ok(),
-            }
-        }
-        sent.and_then(|()| sender.flush()).and(print_stored(&mut sender, args, &mut printed))?;
-        if senders.len() < SENDERS_MAX {
-            senders.insert(topic, (sender, partitions));
-        }
+        let more = || if began.elapsed() < RUN_MAX { records.recv_timeout(LINGER).ok() } else { None };
+        let pushed = std::iter::once(first).chain(std::iter::from_fn(more)).try_for_each(|record| topics.push(record));
+        // The error of an earlier record comes first.
+        topics.flush().and(pushed)?;
     }
     Ok(())
+}
+
+/// The topics that parsed records go to.
+struct Destinations<'a> {
+    at: &'a str,
+    args: &'a ProduceArgs,
+    prepare: &'a dyn Fn(&str) -> Result<(), String>,
+    /// With the partitions of each topic. A sender that has failed is removed.
+    senders: BTreeMap<String, (Sender<'a>, Vec<i32>)>,
+    number: u64,
+    printed: u64,
+}
+
+impl Destinations<'_> {
+    fn push(&mut self, record: Result<Parsed, String>) -> Result<(), String> {
+        self.number += 1;
+        let record = record.map_err(|why| format!("record {}: {why}; those before it are written", self.number))?;
+        let args = self.args;
+        let topic = record.topic.as_deref().unwrap_or(&args.name);
+        if !self.senders.contains_key(topic) {
+            self.connect(topic)?;
+        }
+        let (sender, partitions) = self.senders.get_mut(topic).expect("it is connected");
+        let key = record.key.as_deref().or(args.key.as_deref().map(str::as_bytes));
+        let chosen = key.map_or(sender.rounds % partitions.len(), |key| partition_of(key, partitions.len()));
+        // As in rpk, the input's partition counts only together with the flag.
+        let partition = args.partition.map_or(partitions[chosen], |given| record.partition.unwrap_or(given));
+        let value = (!args.tombstone || !record.value.is_empty()).then_some(&record.value[..]);
+        let headers = encode_headers(&[&args.header[..], &record.headers[..]].concat());
+        sender.timestamp = record.timestamp;
+        let sent = sender.push(partition, self.number, Content { key, value, encoded_headers: &headers });
+        sent.and(print_stored(sender, args, &mut self.printed)).inspect_err(|_| drop(self.senders.remove(topic)))
+    }
+
+    fn connect(&mut self, topic: &str) -> Result<(), String> {
+        if self.senders.len() >= SENDERS_MAX {
+            self.flush()?;
+            self.senders.pop_last();
+        }
+        (self.prepare)(topic)?;
+        let mut client = Client::leader(self.at)?;
+        let partitions = client.partitions(topic, &[])?;
+        let sender = Sender::new(self.at, client, topic, self.args.compression as i16, self.args.limits)?;
+        self.senders.insert(topic.to_owned(), (sender, partitions));
+        Ok(())
+    }
+
+    /// Writes the records of every topic, even if another fails.
+    fn flush(&mut self) -> Result<(), String> {
+        let mut errors = Vec::new();
+        self.senders.retain(|_, (sender, _)| {
+            let sent = sender.flush().and(print_stored(sender, self.args, &mut self.printed));
+            sent.map_err(|why| errors.push(why)).is_ok()
+        });
+        if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
+    }
 }

@@ -30,13 +30,15 @@ const BATCHES_PER_REQUEST_MAX: usize = 500;
 /// Bytes of records that fill a request. A batch of this size fits the default `max.message.bytes`.
 const REQUEST_BYTES: usize = 900 << 10;
 /// The most that a record adds to its content: lengths, deltas and attributes.
-const RECORD_OVERHEAD_BYTES: usize = 16;
+const RECORD_OVERHEAD_BYTES: usize = 25;
 
 /// A batch that is being filled, and the input line of each record.
 #[derive(Default)]
 struct Open {
     builder: Builder,
     lines: Vec<u64>,
+    /// The timestamp of the first record, if the records have their own.
+    first_ms: Option<i64>,
 }
 
 /// A batch that is ready to be sent.
@@ -51,14 +53,15 @@ pub(super) struct Batch {
 }
 
 impl Open {
-    fn push(&mut self, line: u64, content: Content<'_>) {
-        self.builder.push(content);
+    fn push(&mut self, line: u64, timestamp: Option<i64>, content: Content<'_>) {
+        let after_ms = timestamp.map_or(0, |ms| ms.saturating_sub(*self.first_ms.get_or_insert(ms)));
+        self.builder.push_after(after_ms, content);
         self.lines.push(line);
     }
 
     fn finish(self, partition: i32, origin: Origin) -> Result<Batch, String> {
         let uncompressed_bytes = self.builder.size_bytes();
-        let encoded = self.builder.finish(origin)?;
+        let encoded = self.builder.finish(Origin { timestamp: self.first_ms.unwrap_or(origin.timestamp), ..origin })?;
         Ok(Batch { partition, encoded, lines: self.lines, uncompressed_bytes, is_in_doubt: false })
     }
 }
@@ -86,8 +89,8 @@ pub(super) struct Sender<'a> {
     bootstrap: &'a str,
     pub topic: String,
     limits: Limits,
-    /// The timestamp of the open records, if the input gave one.
-    timestamp: Option<i64>,
+    /// The timestamp of the next record. Either all records have one, or all get the time at which they are sent.
+    pub timestamp: Option<i64>,
     pub client: Client,
     /// The producer id and the codec. Sequence and timestamp are set for each batch.
     origin: Origin,
@@ -151,16 +154,6 @@ impl<'a> Sender<'a> {
         })
     }
 
-    /// Sets the timestamp of the next records. `None` is the time at which they are sent.
-    pub fn stamp(&mut self, timestamp: Option<i64>) -> Result<(), String> {
-        if timestamp != self.timestamp {
-            self.close_batches()?;
-            self.send_waiting()?;
-            self.timestamp = timestamp;
-        }
-        Ok(())
-    }
-
     /// Adds a record, and first sends the earlier ones if they fill a request.
     pub fn push(&mut self, partition: i32, line: u64, content: Content<'_>) -> Result<(), String> {
         let bytes = content.size_bytes() + RECORD_OVERHEAD_BYTES;
@@ -174,7 +167,7 @@ impl<'a> Sender<'a> {
             self.close_batches()?;
             self.send_waiting()?;
         }
-        self.open.entry(partition).or_default().push(line, content);
+        self.open.entry(partition).or_default().push(line, self.timestamp, content);
         self.open_bytes += bytes;
         Ok(())
     }
@@ -201,7 +194,7 @@ impl<'a> Sender<'a> {
     fn close_batches(&mut self) -> Result<(), String> {
         self.rounds += usize::from(!self.open.is_empty());
         self.open_bytes = 0;
-        let timestamp = self.timestamp.unwrap_or_else(super::now_ms);
+        let timestamp = super::now_ms();
         for (partition, open) in std::mem::take(&mut self.open) {
             let next = self.next_sequences.entry(partition).or_default();
             let batch = open.finish(partition, Origin { sequence: *next, timestamp, ..self.origin })?;
@@ -222,11 +215,10 @@ impl<'a> Sender<'a> {
             let bytes = record.content.size_bytes() + RECORD_OVERHEAD_BYTES;
             let last = pieces.pop_if(|piece| piece.builder.size_bytes() + bytes <= self.batch_bytes_max);
             let mut piece = last.unwrap_or_default();
-            piece.push(batch.lines[record.offset as usize], record.content);
+            piece.push(batch.lines[record.offset as usize], Some(record.timestamp), record.content);
             pieces.push(piece);
         })?;
-        let (sequence, timestamp) = (batch.encoded.base_sequence(), batch.encoded.base_timestamp());
-        let mut origin = Origin { sequence, timestamp, ..self.origin };
+        let mut origin = Origin { sequence: batch.encoded.base_sequence(), ..self.origin };
         for piece in pieces {
             let piece = piece.finish(batch.partition, origin)?;
             origin.sequence = sequence_plus(origin.sequence, piece.encoded.record_count());
