@@ -171,8 +171,10 @@ fn read_all(at: &str, args: &ConsumeArgs, printer: &mut Printer<'_, '_>) -> Resu
     let (topics, mut matched_at) = (args.topics(&mut client)?, Instant::now());
     let mut cursors = cursors(&mut client, args, &topics, range, &mut unreadable)?;
     let awaits_topics = args.options.patterns.is_some() && range.until.is_none();
-    if topics.is_empty() {
-        warn(if awaits_topics { "no topic matches; waiting for one" } else { "no topic matches" });
+    if topics.is_empty() && !awaits_topics {
+        return Err("no topic matches".to_owned());
+    } else if topics.is_empty() {
+        warn("no topic matches; waiting for one");
     }
     // With --follow the command would never end, so an unreadable partition ends it.
     while printer.wants_more() && (unreadable.is_empty() || !args.follow) {

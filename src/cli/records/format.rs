@@ -106,11 +106,13 @@ impl Format {
         }
     }
 
-    /// Parses a format string of rpk, in which `%T` is the length of the topic's name.
+    /// Parses a format string of rpk, in which `%T` is the length of the topic's name. `%T{date}` stays the timestamp.
     pub(in crate::cli) fn of_rpk(typed: &str) -> Result<Self, String> {
         let Self::Pieces(mut all) = Self::parse(typed)? else { return Ok(Self::Json) };
         for (piece, token) in all.iter_mut().zip(tokens(typed)?) {
-            if let (Piece::Number(field, _), Token::Escape('T', _)) = (piece, token) {
+            if let (Piece::Number(field, _), Token::Escape('T', modifier)) = (piece, token)
+                && modifier != Some("date")
+            {
                 *field = |record, _| record.topic.len() as i64;
             }
         }

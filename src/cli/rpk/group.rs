@@ -1,7 +1,6 @@
 //! `rpk group`, on `katomic group`.
 
 use clap::{Args, Subcommand};
-use kafka_protocol::error::ResponseError;
 use serde_json::{Value, json};
 
 use super::offsets::{Delete, Seek};
@@ -80,13 +79,12 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
             let rows = groups.iter().map(|of| json!([broker, of["group"], of["state"]]));
             format.choose(table("BROKER GROUP STATE", rows), &data.collect())
         }
-        Command::Describe(args) => args.run(client)?,
+        Command::Describe(args) => return args.run(client),
         // This is rpk's name for the refusal of a group with members.
         Command::Seek(args) => args.run(client).map_err(|why| why.replace("UnknownMemberId:", "INVALID_OPERATION:"))?,
         Command::OffsetDelete(args) => return args.run(client),
         Command::Delete { groups, format } => {
-            let absent = Some(ResponseError::GroupIdNotFound);
-            return Ok(statuses((format, "group"), &sorted(groups), absent, |name| group::delete_one(client, name)));
+            return Ok(statuses((format, "group"), &groups, false, |name| group::delete_one(client, name)));
         }
     };
     Ok(text.into())
@@ -115,7 +113,7 @@ struct Described {
 }
 
 impl Describe {
-    fn run(&self, client: &mut Client) -> Result<String, String> {
+    fn run(&self, client: &mut Client) -> Result<Reply, String> {
         let names = match self.regex {
             true => matching(&self.groups, group::list(client)?.iter().map(|of| plain(&of["group"])))?,
             false => sorted(self.groups.clone()),
@@ -125,8 +123,12 @@ impl Describe {
         }
         let node = coordinator(client)?;
         let groups = names.into_iter().map(|name| Described::fetch(client, name)).collect::<Result<Vec<_>, _>>()?;
-        let mut tables = Vec::new();
+        let (mut tables, mut code) = (Vec::new(), 0);
         for group in &groups {
+            if group.members.state == "Dead" && group.rows.is_empty() {
+                warn(&format!("there is no group {}", group.name));
+                code = u8::from(self.format.is_text());
+            }
             let has_commits = !(self.print_summary || self.print_lag_per_topic || group.rows.is_empty());
             tables.extend((!self.print_commits).then(|| group.summary(node)));
             tables.extend(has_commits.then(|| group.commits(self.instance_id)));
@@ -135,7 +137,8 @@ impl Describe {
             let topics = groups.iter().flat_map(|group| group.rows.chunk_by(|one, next| one.place.0 == next.place.0));
             tables.push(table("TOPIC LAG", topics.map(|rows| json!([rows[0].place.0, total_lag(rows)]))));
         }
-        Ok(self.format.choose(tables.join("\n"), &groups.iter().map(|group| group.data(node)).collect()))
+        let data = groups.iter().map(|group| group.data(node)).collect();
+        Ok(Reply { text: self.format.choose(tables.join("\n"), &data), code })
     }
 }
 
@@ -159,9 +162,6 @@ impl Described {
                 (group::partition_rows(client, &name, &members)?, members, "committed")
             }
         };
-        if members.state == "Dead" && partitions.is_empty() {
-            warn(&format!("there is no group {name}"));
-        }
         let mut rows = Vec::new();
         for own in partitions.chunk_by(|one, next| one["topic"] == next["topic"]) {
             let topic = plain(&own[0]["topic"]);
@@ -178,8 +178,7 @@ impl Described {
     fn summary(&self, node: i32) -> String {
         let rows = [
             json!(["GROUP", self.name]),
-            json!(["COORDINATOR-NODE", node]),
-            json!(["COORDINATOR-PARTITION", COORDINATOR_PARTITION]),
+            json!(["COORDINATOR", node]),
             json!(["STATE", self.members.state]),
             json!(["BALANCER", self.members.assignor]),
             json!(["MEMBERS", self.members.all.len()]),

@@ -12,7 +12,6 @@ use super::print::{Format, Reply, check, plain, table};
 use super::{NOT_DELETED, confirm, records, yaml};
 use crate::cli::client::{Client, EARLIEST, offsets, text, topic_name};
 use crate::cli::group::{self, Committed, ResetArgs, share};
-use crate::cli::output::warn;
 use crate::cli::records::position::Position;
 use crate::config::file;
 
@@ -75,13 +74,15 @@ pub(super) struct Trim {
     no_confirm: bool,
 }
 
+const NOT_A_TIME: &str = "expected a time since 1970 in seconds, milliseconds or nanoseconds";
+
 fn position(typed: &str) -> Result<Position, String> {
     const NANOSECOND_DIGITS: usize = 19;
     match typed {
         "start" | "end" => Position::parse(typed),
-        // Microseconds would be a time after all records, and an offset a time before them.
-        _ if typed.parse::<u64>().is_ok() && ![9, 10, 13, NANOSECOND_DIGITS].contains(&typed.len()) => {
-            Err("expected a time since 1970 in seconds, milliseconds or nanoseconds".to_owned())
+        // Microseconds would be a time after all records.
+        _ if typed.parse::<u64>().is_ok() && (14..NANOSECOND_DIGITS).contains(&typed.len()) => {
+            Err(NOT_A_TIME.to_owned())
         }
         _ if typed.len() == NANOSECOND_DIGITS => {
             typed.parse().map(|ns: i64| Position::Time(ns / 1_000_000)).map_err(|error| error.to_string())
@@ -93,6 +94,9 @@ fn position(typed: &str) -> Result<Position, String> {
 
 fn first_kept(typed: &str) -> Result<Position, String> {
     match typed.strip_prefix('@') {
+        Some(time) if time.parse::<u64>().is_ok() && ![9, 10, 13, 19].contains(&time.len()) => {
+            Err(NOT_A_TIME.to_owned())
+        }
         Some(time) => position(time),
         None => Position::parse(typed),
     }
@@ -148,10 +152,6 @@ impl Seek {
                 return Err(format!("group {group} has no offsets in {new}; --allow-new-topics adds them"));
             }
             let all_topics = topics.is_empty();
-            if all_topics && before.is_empty() {
-                warn(&format!("group {group} has no offsets; --topics and --allow-new-topics add some"));
-                return Ok(shown(Vec::new()));
-            }
             let args = ResetArgs {
                 group,
                 topic: topics,
@@ -247,12 +247,7 @@ impl Trim {
             for of in client.request(&request, 2)?.topics.iter().flat_map(|topic| &topic.partitions) {
                 code |= u8::from(of.error_code != 0);
                 let start = (of.error_code == 0).then_some(of.low_watermark);
-                rows.push(json!([
-                    name,
-                    of.partition_index,
-                    start,
-                    check(of.error_code, None).err().unwrap_or_default()
-                ]));
+                rows.push(json!([name, of.partition_index, start, check(of.error_code, None).err()]));
             }
         }
         Ok(Reply { text: table("TOPIC PARTITION NEW-START-OFFSET ERROR", rows), code })

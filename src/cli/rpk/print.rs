@@ -29,21 +29,15 @@ pub(super) struct Format {
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 enum Kind {
-    #[value(alias = "short")]
+    #[value(aliases = ["short", "wide", "long"])]
     Text,
-    #[value(alias = "long")]
-    Wide,
     Json,
     Yaml,
 }
 
 impl Format {
     pub fn is_text(self) -> bool {
-        matches!(self.format, Kind::Text | Kind::Wide)
-    }
-
-    pub fn is_wide(self) -> bool {
-        self.format == Kind::Wide
+        self.format == Kind::Text
     }
 
     /// Returns a [`table`], or its rows as objects with these space-separated fields.
@@ -57,7 +51,7 @@ impl Format {
     /// Returns `text`, or `data` in the format that the flag names.
     pub fn choose(self, text: String, data: &Value) -> String {
         match self.format {
-            Kind::Text | Kind::Wide => text,
+            Kind::Text => text,
             Kind::Json => format!("{data}\n"),
             Kind::Yaml => super::yaml::format(data),
         }
@@ -107,23 +101,23 @@ pub(super) fn respelled(message: &str) -> String {
     message.split_inclusive(' ').map(word).collect()
 }
 
-/// Changes each topic or group, and lists the results. The exit code is 1 if any has an error other than `harmless`.
+/// Changes each topic or group, and lists the results. The exit code is 1 if any failed.
 pub(super) fn statuses(
     (format, noun): (Format, &str),
     names: &[String],
-    harmless: Option<ResponseError>,
+    may_exist: bool,
     mut change: impl FnMut(&str) -> Result<Outcome, String>,
 ) -> Reply {
     let (mut rows, mut code) = (Vec::new(), 0);
     for name in output::distinct(names) {
-        let outcome = change(name).map_err(|why| respelled(&why));
-        let harmless = harmless.filter(|error| outcome.as_ref().is_ok_and(|it| it.code == error.code()));
-        let result = outcome.and_then(|outcome| check(outcome.code, outcome.message.as_deref()));
-        code |= u8::from(result.is_err() && harmless.is_none());
-        let status = match harmless {
-            Some(ResponseError::TopicAlreadyExists) => "OK (topic already exists)".to_owned(),
-            _ => result.err().unwrap_or("OK".to_owned()),
-        };
+        let result = change(name).map_err(|why| respelled(&why)).and_then(|outcome| {
+            match may_exist && outcome.code == ResponseError::TopicAlreadyExists.code() {
+                true => Ok("OK (topic already exists)"),
+                false => check(outcome.code, outcome.message.as_deref()).map(|()| "OK"),
+            }
+        });
+        code |= u8::from(result.is_err());
+        let status = result.map_or_else(|why| why, str::to_owned);
         rows.push(json!([name, status]));
     }
     let fields = format!("{noun} status");

@@ -152,7 +152,7 @@ impl Profiles {
         for it in &self.all {
             let (name, description) = (plain(&it["name"]), it["description"].as_str().unwrap_or_default());
             data.push(json!({ "name": name, "description": description, "current": name == self.current }));
-            rows.push(json!([format!("{name}{}", if name == self.current { "*" } else { "" }), description]));
+            rows.push(json!([format!("{name}{}", if name == self.current { "*" } else { "" }), it["description"]]));
         }
         format.choose(table("NAME DESCRIPTION", rows), &data.into())
     }
@@ -193,7 +193,9 @@ pub(super) fn run(selection: &Selection<'_>, command: Command) -> Result<String,
     let mut profiles = selection.read()?;
     let current = profiles.current.clone();
     let (done, next) = match command {
-        Command::Current { no_newline } => return Ok(current + if no_newline { "" } else { "\n" }),
+        Command::Current { no_newline } => {
+            return profiles.find(&current).map(|_| current + if no_newline { "" } else { "\n" });
+        }
         Command::List(format) => return Ok(profiles.list(format)),
         Command::Print { name } => {
             let mut profile = profiles.all[profiles.find(&name.unwrap_or(current))?].clone();

@@ -161,12 +161,13 @@ fn delimiters(format: &str) -> Option<Vec<String>> {
 }
 
 pub(super) fn produce(at: &str, args: &Produce) -> Result<(), String> {
-    let layout = Layout::parse(&args.format).map_err(|why| format!("--format {}: {why}", args.format))?;
-    if args.topic.is_none() && !layout.has_topic() {
+    let of_lines = delimiters(&args.format);
+    let layout = of_lines.is_none().then(|| Layout::parse(&args.format)).transpose();
+    let layout = layout.map_err(|why| format!("--format {}: {why}", args.format))?;
+    if args.topic.is_none() && !layout.as_ref().is_some_and(Layout::has_topic) {
         return Err("give a topic, or %t in --format".to_owned());
     }
-    let of_lines = delimiters(&args.format);
-    let mut flags = of_lines.clone().unwrap_or_default();
+    let mut flags = of_lines.unwrap_or_default();
     flags.push(format!("--compression={}", args.compression));
     flags.extend(args.key.iter().filter(|key| !key.is_empty()).map(|key| format!("--key={key}")));
     let trimmed = |typed: &String| pair(typed).map_or(typed.clone(), |(name, value)| format!("{name}={value}"));
@@ -188,9 +189,9 @@ pub(super) fn produce(at: &str, args: &Produce) -> Result<(), String> {
         }
         Ok(())
     };
-    match of_lines {
-        Some(_) => prepare(&topic).and_then(|()| produce::produce(at, &own, false)).map(drop),
-        None => produce::produce_parsed(at, &own, layout, &prepare),
+    match layout {
+        None => prepare(&topic).and_then(|()| produce::produce(at, &own, false)).map(drop),
+        Some(layout) => produce::produce_parsed(at, &own, layout, &prepare),
     }
 }
 

@@ -1,11 +1,10 @@
 //! `rpk topic`. The commands that change topics print one status for each, and go on after one has failed.
 
 use clap::{Args, Subcommand};
-use kafka_protocol::error::ResponseError;
 
 use super::print::{Format, Reply, statuses};
 use super::topic_views::{Describe, List, select};
-use super::{Flags, offsets, pair, records, sorted};
+use super::{Flags, offsets, pair, records};
 use crate::cli::client::Client;
 use crate::cli::client::topics::{self, APPEND, DELETE, NewTopic, SET, SUBTRACT, TOPIC};
 
@@ -119,15 +118,14 @@ pub(super) fn run(flags: &Flags, command: Command) -> Result<Reply, String> {
         Command::List(args) => args.run(&mut Client::connect(at)?).map(Reply::from),
         Command::Delete { topics, regex, format } => {
             let mut client = Client::leader(at)?;
-            let names = sorted(select(&mut client, &topics, regex)?);
-            let absent = Some(ResponseError::UnknownTopicOrPartition);
-            Ok(statuses((format, "topic"), &names, absent, |name| topics::delete_one(&mut client, name)))
+            let names = select(&mut client, &topics, regex)?;
+            Ok(statuses((format, "topic"), &names, false, |name| topics::delete_one(&mut client, name)))
         }
         Command::Describe(args) => args.run(&mut Client::leader(at)?),
         Command::AlterConfig(args) => alter(&mut Client::leader(at)?, &args),
         Command::AddPartitions { topics, num, format, .. } => {
             let mut client = Client::leader(at)?;
-            Ok(statuses((format, "topic"), &sorted(topics), None, |name| {
+            Ok(statuses((format, "topic"), &topics, false, |name| {
                 let count = i32::try_from(client.partitions(name, &[])?.len()).unwrap_or(i32::MAX);
                 topics::grow(&mut client, name, count.saturating_add(num))
             }))
@@ -150,8 +148,7 @@ fn create(client: &mut Client, mut args: Create) -> Reply {
     }
     let config: Vec<_> = last_values(&args.topic_config).cloned().collect();
     let new = NewTopic { partitions: args.partitions, replicas: args.replicas, config: &config };
-    let harmless = args.if_not_exists.then_some(ResponseError::TopicAlreadyExists);
-    statuses((args.format, "topic"), &args.topics, harmless, |name| {
+    statuses((args.format, "topic"), &args.topics, args.if_not_exists, |name| {
         topics::create_or_validate(client, name, &new, args.dry).map(|(outcome, _)| outcome)
     })
 }
@@ -162,10 +159,10 @@ fn alter(client: &mut Client, args: &Alter) -> Result<Reply, String> {
         changes.extend(last_values(pairs).map(|(key, value)| (operation, key.as_str(), Some(value.as_str()))));
     }
     if changes.is_empty() {
-        return Ok("Nothing was changed; give --set, --delete, --append or --subtract.\n".to_owned().into());
+        return Err("give --set, --delete, --append or --subtract".to_owned());
     }
     let names = select(client, &args.topics, args.regex)?;
-    Ok(statuses((args.format, "topic"), &names, None, |name| {
+    Ok(statuses((args.format, "topic"), &names, false, |name| {
         topics::alter_resource(client, (TOPIC, name), &changes, args.dry)
     }))
 }

@@ -159,8 +159,7 @@ impl List {
 
 impl Describe {
     pub fn run(&self, client: &mut Client) -> Result<Reply, String> {
-        let names =
-            if self.regex { matches_of(&self.topics, &client.metadata(None)?.topics)? } else { self.topics.clone() };
+        let names = select(client, &self.topics, self.regex)?;
         if names.is_empty() {
             warn("no topic matches");
         }

@@ -145,7 +145,7 @@ fn rpk_topic_commands_print_a_status_per_topic() {
     assert!(configs.contains("cleanup.policy compact DYNAMIC") && !configs.contains("retention.ms 5000"), "{configs}");
     rpk.fails("topic alter-config a --set retention.mss=1", "INVALID_CONFIG");
     assert_eq!(rpk.ok("topic delete -r a"), "TOPIC STATUS\na OK\n");
-    rpk.shows("topic delete nope b", "nope UNKNOWN_TOPIC_OR_PARTITION");
+    rpk.fails("topic delete nope b", "nope UNKNOWN_TOPIC_OR_PARTITION");
     rpk.fails("topic describe b", "UNKNOWN_TOPIC_OR_PARTITION");
 }
 
@@ -175,7 +175,7 @@ fn rpk_produce_consume_and_group_commands_accept_redpandas_flags() {
     assert_eq!(rpk.ok("group seek readers --to end"), "TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET\nt 0 1 4\n");
     rpk.shows("group seek readers --to 1000000000", "t 0 4 0\n");
     rpk.fails("group seek typo --to start --topics t", "--allow-new-topics");
-    rpk.shows("group delete readers typo", "readers OK\ntypo GROUP_ID_NOT_FOUND");
+    rpk.fails("group delete readers typo", "readers OK\ntypo GROUP_ID_NOT_FOUND");
 }
 
 #[test]

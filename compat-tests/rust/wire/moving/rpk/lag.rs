@@ -114,7 +114,8 @@ fn rpk_describes_groups_with_the_rows_and_fields_of_redpandas() {
     }]);
     assert_eq!(rpk.json("group describe g g"), expected);
     rpk.shows("group describe -r '.*' --format yaml", "total_lag: 2\n");
-    rpk.shows("group describe absent", "COORDINATOR-NODE 0\nCOORDINATOR-PARTITION __consumer_offsets/0\nSTATE Dead\n");
+    rpk.fails("group describe absent", "COORDINATOR 0\nSTATE Dead\n");
+    assert_eq!(rpk.json("group describe absent")[0]["state"], "Dead");
     rpk.shows("group list -s EMPTY", "0 g Empty");
     rpk.fails("group list -s idle", "idle");
 }

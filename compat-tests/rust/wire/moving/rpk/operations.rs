@@ -21,7 +21,7 @@ fn rpk_uses_the_current_profile_and_fails_if_it_is_missing() {
     assert_eq!(rpk.read("home/rpk/rpk.yaml")["profiles"][1]["kafka_api"]["sasl"]["password"], "0012");
     rpk.ok("profile use a");
     rpk.ok("profile delete b");
-    assert_eq!(rpk.ok("profile list"), "NAME DESCRIPTION\na*\n");
+    assert_eq!(rpk.ok("profile list"), "NAME DESCRIPTION\na* -\n");
     rpk.write("home/rpk/rpk.yaml", "version: 7\ncurrent_profile: gone");
     rpk.fails("topic list", "no profile \"gone\"");
 }
@@ -49,10 +49,10 @@ fn rpk_copies_and_deletes_group_offsets_and_trims_topics() {
     rpk.fails("group seek h --to-group typo", "no offsets");
     rpk.fails("topic trim-prefix t -o end", "nothing was deleted");
     rpk.fails("topic trim-prefix t -o 9 -p 0 --no-confirm", "OFFSET_OUT_OF_RANGE");
-    rpk.shows("topic trim-prefix t -o @1000000000 --no-confirm", "t 0 0\n");
-    rpk.shows("topic trim-prefix t -o 1 -p 0 --no-confirm", "t 0 1\n");
+    rpk.shows("topic trim-prefix t -o @1000000000 --no-confirm", "t 0 0 -");
+    rpk.shows("topic trim-prefix t -o 1 -p 0 --no-confirm", "t 0 1 -");
     rpk.write("offsets.json", r#"[{"topic": "t", "partition": 0, "offset": 2}]"#);
-    rpk.shows("topic trim -f offsets.json --no-confirm", "t 0 2\n");
+    rpk.shows("topic trim -f offsets.json --no-confirm", "t 0 2 -");
     assert_eq!(rpk.ok("topic consume t -o :end -f %v"), "c\n");
 }
 
@@ -71,9 +71,7 @@ fn rpk_shows_quotas_transactions_and_partition_sizes() {
     let mut producer = Producer::over(node.connect(), &id);
     assert_eq!(producer.add(&[&topic], 3), [0]);
     rpk.shows("cluster txn list", &id);
-    rpk.shows("cluster txn describe -p", &format!("Z 1m0s {}[0]\n", &**topic));
-    rpk.shows("cluster txn --format wide describe -p", &format!("{} 0\n", &**topic));
-    assert_eq!(rpk.json("cluster txn describe -p")[0]["partition"], 0);
+    rpk.shows("cluster txn describe -p", &format!("{} 0\n", &**topic));
     assert_eq!(rpk.run(&format!("topic produce {} -p 1", &**topic), "a\n").0, 0);
     rpk.shows("cluster txn describe-producers --all", &format!("{} 1 ", &**topic));
     rpk.shows("cluster logdirs describe", &format!("{} 0 0\n", &**topic));

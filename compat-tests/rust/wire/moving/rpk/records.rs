@@ -36,6 +36,7 @@ fn a_pattern_of_rpk_consume_matches_a_part_of_a_name_and_later_topics() {
     rpk.ok("topic create orders-eu");
     rpk.produce("orders-eu", "a\n");
     assert_eq!(rpk.ok("topic consume -r ders -n 1 -f %v"), "a\n");
+    rpk.fails("topic consume -r absent -o :end", "no topic matches");
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| rpk.ok("topic consume -r '.*' -g g -n 2 -f %v"));
         until("the first record is committed", || rpk.ok("group list").contains(" g "));
@@ -55,6 +56,7 @@ fn rpk_reads_and_prints_records_in_the_formats_of_redpandas() {
     assert_eq!(rpk.ok(&format!("topic consume one two -o :end {format}")), format!("{first}{second}"));
     for (format, expected) in [
         ("%T %[ %| %] %K{hex8} %p{bool} %k{unpack[>h<H$]}", "3 0 1 1 04 true -21\n"),
+        ("%T{date}", "2023-11-14T22:13:20.120Z\n"),
         ("%a{compression} %a{compression;number} %a{transactional-bit;bool}", "lz4 3 false\n"),
         ("%d{go[2006-01-02T15:04:05.999Z07:00]} %d{strftime##%F %H##}", "2023-11-14T22:13:20.12Z 2023-11-14 22\n"),
     ] {
@@ -64,4 +66,23 @@ fn rpk_reads_and_prints_records_in_the_formats_of_redpandas() {
     assert!(code == 1 && output.contains("at offset 0") && output.contains("record 2: the input ends"), "{output}");
     assert_eq!(rpk.ok("topic consume json -o :end -f '%v %h{%k=%v}'"), "{\"b\":1,\"a\":2} from=shop\n");
     rpk.fails("topic produce", "give a topic");
+}
+
+#[test]
+fn rpk_batches_records_whose_topics_and_timestamps_alternate() {
+    let Some((rpk, _node)) = Rpk::with_node(&[]) else { return };
+    // The limit makes the command split its batches.
+    rpk.ok("topic create t0 t1 -c retention.ms=-1 -c max.message.bytes=2000");
+    let (format, line) = (r"-f '%t %d %v\n'", |at: usize| format!("t{} {} {at}\n", at % 2, 1_000 + at * 37 % 101));
+    rpk.produce(&format!("-z none -o %i {format}"), &(0..2_000).map(line).collect::<String>());
+    for topic in 0..2 {
+        let expected: String = (topic..2_000).step_by(2).map(line).collect();
+        assert_eq!(rpk.ok(&format!("topic consume t{topic} -o :end {format}")), expected);
+    }
+    let bytes = rpk.json("cluster logdirs describe --topics t0")[0]["size"].as_u64().unwrap();
+    assert!((1..40_000).contains(&bytes), "{bytes} bytes; a batch for each record takes 70,000");
+    let (code, output) =
+        rpk.run(&format!("topic produce {format}"), &format!("t1 1 kept\nt0 1 {}\n", "x".repeat(60_000)));
+    assert!(code == 1 && output.contains("max.message.bytes of t0"), "{output}");
+    assert_eq!(rpk.ok("topic consume t1 -o 1000:end -f %v"), "kept\n");
 }

@@ -39,7 +39,7 @@ fn rpk_describes_topics_and_the_cluster_as_json() {
 }
 
 #[test]
-fn rpk_dry_runs_change_nothing_and_commands_with_nothing_to_do_succeed() {
+fn rpk_dry_runs_change_nothing_and_incomplete_commands_say_what_they_lack() {
     let Some((rpk, _node)) = Rpk::with_node(&[]) else { return };
     rpk.shows("topic create t -d", "t OK\n");
     rpk.shows("topic create t --dry --dry=false", "t OK\n");
@@ -48,13 +48,14 @@ fn rpk_dry_runs_change_nothing_and_commands_with_nothing_to_do_succeed() {
     rpk.shows("topic create t --if-not-exists", "t OK (topic already exists)\n");
     rpk.shows("topic alter-config -r 't.*' --set retention.ms=123456 --dry", "t OK\n");
     assert!(!rpk.ok("topic describe t --format wide").contains("123456"));
-    rpk.shows("topic alter-config t", "Nothing was changed");
+    rpk.fails("topic alter-config t", "give --set");
     rpk.fails("topic add-partitions absent -n 1", "absent UNKNOWN_TOPIC_OR_PARTITION");
-    rpk.shows("group seek new --to start", "has no offsets");
+    rpk.fails("group seek new --to start", "there is no group new");
+    rpk.shows("group seek new --to 0 --topics t --allow-new-topics", "t 0 -1 0\n");
     rpk.fails("group seek new --to 1700000000000000", "seconds, milliseconds or nanoseconds");
     rpk.produce("t", "a\nb\n");
     rpk.write("offsets", "0 1\n");
-    rpk.shows("topic trim-prefix t -f offsets --no-confirm", "t 0 1\n");
+    rpk.shows("topic trim-prefix t -f offsets --no-confirm", "t 0 1 -\n");
     rpk.write("offsets", "t 0 2\n");
     rpk.fails("topic trim-prefix other -f offsets --no-confirm", "names the topic t");
     rpk.shows("cluster quotas describe", "no quotas matched");
@@ -68,7 +69,7 @@ fn the_internal_topic_is_listed_on_request_and_no_pattern_changes_it() {
     let Some((rpk, node)) = Rpk::with_node(&[]) else { return };
     rpk.ok("topic create t");
     rpk.ok("group seek g --to start --topics t --allow-new-topics");
-    for line in ["topic list -i", "cluster info", "cluster info -t -i", "topic describe -r '.*'"] {
+    for line in ["topic list -i", "cluster info", "cluster info -t -i"] {
         rpk.shows(line, NAME);
     }
     rpk.shows("topic list -id", "__consumer_offsets (internal), 1 partitions");
@@ -78,6 +79,7 @@ fn the_internal_topic_is_listed_on_request_and_no_pattern_changes_it() {
     for line in [
         "topic list",
         "topic list -r '.*'",
+        "topic describe -r '.*'",
         "cluster info -t",
         "topic consume -r '.*' -o :end",
         "topic alter-config -r '.*' -s retention.ms=-1",
@@ -108,9 +110,10 @@ fn rpk_selects_acls_by_host_and_coverage_and_prints_users_as_json() {
 fn rpk_makes_a_profile_from_redpanda_yaml_and_can_ignore_profiles() {
     let Some((_, node)) = Rpk::with_node(&[]) else { return };
     let rpk = Rpk::new(&[]);
-    assert_eq!(rpk.ok("profile current -n"), "");
+    rpk.fails("profile current -n", "profile");
     rpk.write("r.yaml", &format!("rpk:\n  kafka_api:\n    brokers: ['{}']\n", node.addr()));
     rpk.ok("profile create own --from-redpanda r.yaml");
+    rpk.shows("profile current -n", "own");
     rpk.shows("profile print", node.addr());
     assert_eq!(rpk.json("profile list"), json!([{ "name": "own", "description": "", "current": true }]));
     rpk.write("home/rpk/rpk.yaml", "current_profile: gone");
