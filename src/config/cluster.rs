@@ -8,7 +8,6 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 
 use super::settings::Settings;
-use super::settings::added::{NETWORK_OUT, READS_SPREAD};
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::{
@@ -46,8 +45,8 @@ const LATER: [&str; 27] = [
     "katomic.txn.logged.id.prefixes",
     "katomic.producer.state.bytes.max",
     "katomic.txn.ids.max",
-    NETWORK_OUT,
-    READS_SPREAD,
+    "katomic.network.out.bytes.per.second",
+    "katomic.reads.spread",
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -141,7 +140,7 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
         let needed = match name {
-            "katomic.txn.logged.id.prefixes" | NETWORK_OUT | READS_SPREAD => 4,
+            "katomic.txn.logged.id.prefixes" | "katomic.network.out.bytes.per.second" | "katomic.reads.spread" => 4,
             "katomic.page.records" => 3,
             DEFAULT_TXN_ORDER => 2,
             _ => 1,
