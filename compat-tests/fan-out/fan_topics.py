@@ -24,7 +24,7 @@ class Topic:
         self, cluster: Cluster, name: str, partitions: int = 4, factor: int = 3, settings: dict[str, Any] | None = None
     ) -> None:
         self.cluster, self.name, self.partitions, self.rows = cluster, name, range(partitions), 0
-        self.config: dict[str, Any] = {"bootstrap.servers": cluster.bootstrap, "log_level": 0, "batch.num.messages": 8}
+        self.config: dict[str, Any] = {"bootstrap.servers": cluster.bootstrap, "log_level": 0, "batch.num.messages": 16}
         self.config |= settings or {}
         admin = AdminClient(self.config)
         admin.create_topics([NewTopic(name, partitions, factor)])[name].result(60)

@@ -26,6 +26,7 @@ ACLS = ["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.fo
 # What Java, librdkafka and franz-go log when they give up on a request.
 TIMEOUTS = "due to request timeout", "REQTMOUT", "i/o timeout"
 BYTES_PER_MEGABIT = 125_000
+LARGE_BATCHES = {"batch.num.messages": 10_000, "linger.ms": 100}
 
 
 @fixture
@@ -119,7 +120,8 @@ def test_a_follower_that_falls_behind_serves_nothing_three_seconds_after_a_revoc
     cluster = start(network.cluster(settings=[RACKS, *ACLS]))
     follower, host = cluster.follower(), network.host()
     readers = three_clients(cluster, 1, host, [f"client.rack=rack-{follower.id}"])
-    topic, bulk = Topic(cluster, "secret", 1).fill(30), Topic(cluster, "bulk", 1)
+    topic, bulk = (Topic(cluster, name, 1, settings=LARGE_BATCHES) for name in ("secret", "bulk"))
+    topic.fill(40)
     acl = "acl", "create", "--topic", topic.name, "--operation"
     cluster.cli(*acl, "all", "--allow-principal", "*")
     # So the backlog outlasts the test.
@@ -129,7 +131,7 @@ def test_a_follower_that_falls_behind_serves_nothing_three_seconds_after_a_revoc
     network.host_of(follower).limit_receiving(8)
     with bulk.growing(16):
         # By then, an entry takes six seconds to reach the follower.
-        time.sleep(6)
+        cluster.case.wait("12 MB of writes", lambda: bulk.rows * RECORD_BYTES > 12e6)
         cluster.leader().cli(*acl, "read", "--deny-principal", "*")
         time.sleep(3)
         served = served_records(follower)
@@ -170,6 +172,7 @@ def test_readers_that_cannot_reach_their_follower_return_to_the_leader_and_stay(
     crowd(cluster, topic, network.host())
     begin(readers, topic)
     # librdkafka takes longest: it tries to connect for 30 s.
+    cluster.case.patience = 120
     cluster.case.wait("three readers to return", lambda: moves(cluster, "no_progress") >= 3, 1)
     await_progress(readers, 15)
     # More than a round of moves.
@@ -224,7 +227,7 @@ def test_busy_cores_do_not_make_loopback_look_full(case):
 def test_readers_advance_while_a_bulk_producer_fills_the_link(network):
     cluster = start(network.cluster())
     topic, host = Topic(cluster, "backlog").fill(60), network.host()
-    bulk = Topic(cluster, "bulk", 1, settings={"batch.num.messages": 10_000})
+    bulk = Topic(cluster, "bulk", 1, settings=LARGE_BATCHES)
     readers = [*three_clients(cluster, 1, host), Readers(cluster, OLD, 1, host)]
     network.limit_nodes(24)
     with bulk.growing(100):
@@ -275,10 +278,11 @@ def test_a_thousand_readers_of_small_responses_fill_the_link_and_move(network):
     cluster = start(network.cluster())
     topic = Topic(cluster, "small", 1, settings={"batch.num.messages": 1}).fill(2)
     readers = Readers(cluster, "franz-go", 1000, network.host(), [f"max.partition.fetch.bytes={RECORD_BYTES}"])
-    network.limit_nodes(24, queue_ms=150)
+    network.limit_nodes(16, queue_ms=150)
     others = followers(cluster)
     begin([readers], topic)
-    cluster.case.wait("half of the readers to move", lambda: readers.served_by(*others) >= 500, 2)
+    cluster.case.wait("half of the readers to move", lambda: moves(cluster, "network_full") >= 500, 1)
+    cluster.case.wait("the followers to serve them", lambda: readers.served_by(*others) >= 500, 3)
     await_progress([readers])
     assert delivered_bytes([readers]) <= total(cluster, "katomic_fetch_sent_bytes_total")
     assert readers.errors == []
