@@ -28,6 +28,7 @@ mod declared;
 mod deduplicated;
 mod describing;
 mod docs;
+mod fan_out;
 mod fetching;
 mod frames;
 mod full_disk;

@@ -12,6 +12,7 @@ mod mirrors;
 mod monitor;
 mod one_round;
 mod page;
+mod readers;
 mod real;
 mod residents;
 #[path = "../../../src/sim/rng.rs"]

@@ -84,6 +84,9 @@ pub trait Cluster {
     /// Gives a turn to the clients that live through all steps, and checks their records. The simulated load does so
     /// all the time.
     fn use_clients(&mut self) {}
+    /// Turns the nodes' limit of outgoing bytes and the spreading of readers on or off, and checks the readers that
+    /// follow redirects. Simulated nodes have no Kafka listener.
+    fn use_readers(&mut self, _is_limited: bool, _is_spread: bool) {}
     /// Has the leader abort the next commit of the load's producers.
     fn rehearse_abort(&mut self);
     /// Waits until every job is settled, and every dead letter written.

@@ -46,7 +46,8 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     walk.cluster.use_clients();
     walk.cluster.set_load(true);
     walk.cluster.wait(EVICTION_MS);
-    for (number, (step, link)) in plan.steps.iter().zip(&plan.link).enumerate() {
+    for (number, ((step, link), reads)) in plan.steps.iter().zip(&plan.link).zip(&plan.reads).enumerate() {
+        walk.cluster.use_readers(reads.is_limited, reads.is_spread);
         walk.use_registry();
         if walk.settings.is_upgraded && walk.declared.replace(TOPICS[0]).is_none() {
             walk.cluster.declare_one_replica(TOPICS[0]);
@@ -62,6 +63,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
     }
     walk.cluster.note("the final checks");
     walk.take(Step::Upgrade);
+    walk.cluster.use_readers(false, true);
     walk.use_registry();
     walk.cluster.use_clients();
     walk.cluster.empty_queues();

@@ -107,6 +107,13 @@ pub enum Step {
     },
 }
 
+/// The cluster's settings for readers during a step.
+#[derive(Clone, Copy, Debug)]
+pub struct Reads {
+    pub is_limited: bool,
+    pub is_spread: bool,
+}
+
 /// A cluster, and what is done to it.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -119,6 +126,8 @@ pub struct Plan {
     pub steps: Vec<Step>,
     /// What happens to the link before each step.
     pub link: Vec<LinkStep>,
+    /// One for each step. The first moves readers to followers.
+    pub reads: Vec<Reads>,
 }
 
 fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
@@ -184,10 +193,14 @@ impl Plan {
             let step = Step::Set(topic, pick(rng, &ORDERS)[usize::from(topic.is_none())]);
             steps.insert(rng.index(steps.len() + 1), step);
         }
+        let kept = (0..steps.len()).map(|at| skipped >> at & 1 == 0);
         use LinkStep::{Copy, Delete, Pause, Promote};
         let steps = steps.into_iter().map(|step| (step, pick(rng, &[Copy, Copy, Copy, Copy, Pause, Promote, Delete])));
-        let (steps, link) = steps.enumerate().filter(|(at, _)| skipped >> at & 1 == 0).map(|(_, both)| both).unzip();
-        Self { nodes, settings, topics, has_send_order, steps, link }
+        let (steps, link) = steps.zip(kept.clone()).filter_map(|(both, is_kept)| is_kept.then_some(both)).unzip();
+        let reads =
+            (0..).map(|at| Reads { is_limited: at == 0 || rng.chance(500), is_spread: at == 0 || rng.chance(800) });
+        let reads = reads.zip(kept).filter_map(|(reads, is_kept)| is_kept.then_some(reads)).collect();
+        Self { nodes, settings, topics, has_send_order, steps, link, reads }
     }
 }
 

@@ -179,6 +179,10 @@ impl Cluster for Site {
         self.check_monitor();
     }
 
+    fn use_readers(&mut self, is_limited: bool, is_spread: bool) {
+        self.give_readers_a_turn(is_limited, is_spread);
+    }
+
     fn rehearse_abort(&mut self) {
         self.must("txn abort load --next-commit");
     }

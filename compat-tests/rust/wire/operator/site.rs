@@ -7,6 +7,7 @@ use kafka_protocol::protocol::Request;
 use serde_json::Value;
 
 use super::load::Load;
+use super::readers::Readers;
 use super::residents::Residents;
 use super::schemas::Schemas;
 use super::walk::MACHINES;
@@ -35,6 +36,7 @@ pub struct Site {
     /// The source of the link, which an earlier release does not have either.
     pub source: Option<Mock>,
     pub residents: Option<Residents>,
+    pub readers: Option<Readers>,
     pub workers: Option<Workers>,
     pub monitor: Monitor,
     pub notes: Vec<String>,
@@ -72,6 +74,7 @@ impl Site {
             source: None,
             monitor: Monitor::default(),
             residents: None,
+            readers: None,
             workers: None,
             notes: Vec::new(),
         }
@@ -156,6 +159,7 @@ impl Site {
 
 impl Drop for Site {
     fn drop(&mut self) {
+        self.readers = None;
         (0..=SPARE).for_each(|node| self.machines[node].kill());
         if std::thread::panicking() {
             self.dir.disable_cleanup(true);
