@@ -82,7 +82,9 @@ fn while_full<T>(cluster: &Cluster, leader: usize, work: impl FnOnce() -> T) -> 
             let ((running, ended), mut client) = (channel::<()>(), cluster.connect(leader).unwrap());
             scope.spawn(move || {
                 while ended.try_recv() == Err(TryRecvError::Empty) {
-                    fetched_bytes(&mut client, request);
+                    if client.fetch(request, 12).error_code != 0 {
+                        std::thread::sleep(Duration::from_millis(20));
+                    }
                 }
             });
             running
@@ -98,7 +100,7 @@ fn assert_served(readers: &mut [Reader]) {
     let began = Instant::now();
     while began.elapsed() < ROUND {
         for reader in readers.iter_mut() {
-            assert_eq!(reader.poll(), Polled::Records, "{:?}", reader.profile);
+            assert_eq!(reader.poll_leader(), Polled::Records, "{:?}", reader.profile);
         }
         std::thread::sleep(Duration::from_millis(20));
     }

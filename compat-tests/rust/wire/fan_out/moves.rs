@@ -78,7 +78,7 @@ fn readers_move_to_the_follower_that_a_factor_of_two_lists_and_can_add_a_topic_o
                 let follower = reader.await_redirect();
                 assert!(follower != leader && listed.contains(&(follower as i32)), "{follower} of {listed:?}");
                 reader.request = fetching::request(&one, &[(0, 0)]).with_session_epoch(0);
-                assert_eq!([reader.poll(), reader.poll()], [Polled::Records; 2]);
+                assert_eq!([reader.poll_leader(), reader.poll_leader()], [Polled::Records; 2]);
             }
         });
     });

@@ -72,6 +72,12 @@ impl Reader {
         self.end_poll()
     }
 
+    /// Polls again while a leader that has stalled renews its lease.
+    pub fn poll_leader(&mut self) -> Polled {
+        let began = Instant::now();
+        found("the leader answers", || Some(self.poll()).filter(|it| *it != SENT_BACK || began.elapsed() > ROUND))
+    }
+
     pub fn begin_poll(&mut self, wait_ms: i32) {
         self.request.max_wait_ms = wait_ms;
         self.client.send(&self.request, self.profile.fetch_version);
@@ -105,7 +111,7 @@ impl Reader {
     pub fn await_redirect(&mut self) -> usize {
         let began = Instant::now();
         loop {
-            match self.poll() {
+            match self.poll_leader() {
                 Polled::Redirected(node) => return node,
                 polled => assert_eq!(polled, Polled::Records),
             }

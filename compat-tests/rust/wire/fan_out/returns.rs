@@ -17,7 +17,7 @@ fn a_moved_reader_that_returns_without_progress_stays_on_the_leader_also_on_a_ne
             let profiles = [connected.profile, closed.profile];
             drop(closed);
             connected.seek(&topic, 0);
-            assert_eq!(connected.poll(), Polled::Records);
+            assert_eq!(connected.poll_leader(), Polled::Records);
             let [second, reopened] = profiles.map(|profile| profile.reading(&cluster, leader, &topic));
             assert_served(&mut [connected, second, reopened]);
             assert!(moves(&cluster, leader, "no_progress") >= 2.0);
@@ -37,15 +37,15 @@ fn rack_consumers_with_one_client_id_are_all_redirected_until_one_returns_withou
             reader
         };
         let shared = in_rack.unique();
-        let [mut first, _second, _third] = [shared; 3].map(redirected);
+        let [mut first, mut second, _third] = [shared; 3].map(redirected);
         until("the moves are counted", || moves(&cluster, leader, "rack") >= 3.0);
 
         // Clients ask the leader again every few minutes. The two idle partitions have not advanced by then.
         first.request.topics = fetching::request(&topic, &[(0, 1), (1, 0), (2, 0)]).topics;
         assert_eq!(first.await_redirect(), follower);
-        first.seek(&topic, 1);
-        assert_eq!([first.poll(), first.poll()], [Polled::Records; 2]);
-        assert_eq!(shared.reading(&cluster, leader, &topic).poll(), Polled::Records);
+        second.seek(&topic, 0);
+        assert_eq!([second.poll_leader(), second.poll_leader()], [Polled::Records; 2]);
+        assert_eq!(shared.reading(&cluster, leader, &topic).poll_leader(), Polled::Records);
         until("the return is counted", || moves(&cluster, leader, "no_progress") >= 1.0);
 
         let reconnecting = redirected(in_rack.unique()).profile;
