@@ -1,13 +1,14 @@
 //! Finds the records of `__consumer_offsets`.
 //!
 //! A read visits the groups that have changed since its first number. A reader at the end thus visits few, and one at
-//! the start visits all for each page. So a view is a copy, which is read without a lock.
+//! the start visits all for each page, but looks up only the offsets that can be in it.
+//! So a view is a copy, which is read without a lock.
 
 use std::sync::Arc;
 
 use super::ID;
 use crate::state::Machine;
-use crate::state::group_offsets::{CommittedOffset, GroupOffsetsTable};
+use crate::state::group_offsets::{CommittedOffset, GroupOffsetsState, GroupOffsetsTable};
 use crate::state::groups::{GroupsTable, StoredGroup};
 use crate::state::numbering::{GroupNumbers, INDEX_STEP, block_of};
 use crate::state::topics::Topics;
@@ -103,16 +104,20 @@ impl OffsetsView {
 
     /// Visits the records from a number on, in no order.
     fn visit<'a>(&'a self, from: i64, visit: Visitor<'_, 'a>) {
-        let (numbering, mut until) = (&self.offsets.numbering, i64::MAX);
-        for (number, record) in (from..numbering.first).rev().zip(self.inherited()) {
-            until = visit(Record { number, ..record });
-        }
+        let (numbering, mut until) = (&self.offsets.numbering, self.visit_inherited(from, visit));
+        // Tombstones from before a restore are below the inherited records.
         for (last, run) in numbering.tombstones.range(from..) {
+            if last - run.partitions.len() as i64 >= until {
+                break;
+            }
             let offsets = run.partitions.iter().rev().map(|partition| Change::Offset(&run.topic, *partition, None));
             let changes = offsets.chain(run.partitions.is_empty().then_some(Change::GroupDeleted));
             for (number, change) in (from..=*last).rev().zip(changes) {
                 until = visit(Record { number, timestamp: run.at_ms, group: &run.group, change });
             }
+        }
+        if until <= numbering.first {
+            return;
         }
         let from = from.max(numbering.first);
         for (_, group) in numbering.by_step.range((from / INDEX_STEP, Arc::<str>::from(""))..) {
@@ -133,17 +138,55 @@ impl OffsetsView {
         }
     }
 
-    /// Returns the inherited records without their numbers, from the last to the first.
-    fn inherited(&self) -> impl Iterator<Item = Record<'_>> {
+    /// Visits the inherited records from a number on. Returns the visitor's last answer.
+    fn visit_inherited<'a>(&'a self, from: i64, visit: Visitor<'_, 'a>) -> i64 {
+        let (mut runs, mut end, mut until) = (Vec::new(), self.offsets.numbering.first, i64::MAX);
+        for (group, state) in self.offsets.iter() {
+            if end <= from {
+                break;
+            }
+            let start = end - self.inherited_count(group, state) as i64;
+            runs.extend((start < end).then_some((start..end, group, state)));
+            end = start;
+        }
+        for (number, record) in (from..end).rev().zip(self.inherited_members()) {
+            until = visit(Record { number, ..record });
+        }
+        while let Some((run, group, state)) = runs.pop_if(|(run, ..)| run.start < until) {
+            for (number, record) in (from..run.end).rev().zip(self.inherited_commits(group, state)) {
+                until = visit(Record { number, ..record });
+            }
+        }
+        until
+    }
+
+    /// Counts a group's inherited offsets. It visits them only while some may belong to a deleted topic.
+    fn inherited_count(&self, group: &str, state: &GroupOffsetsState) -> usize {
         let numbering = &self.offsets.numbering;
-        let commits = self.offsets.iter().flat_map(move |(group, state)| {
-            let numbers = self.numbers(group);
-            state.offsets.iter().filter_map(move |(of, committed)| {
-                let (block, place) = block_of(*of);
-                let number = numbers.and_then(|numbers| numbers.offsets.get(&block)).map(|block| block[place]);
-                if number < Some(numbering.first) { self.commit(group, *of, committed) } else { None }
-            })
-        });
+        if !numbering.deleted_topics.is_empty() {
+            return self.inherited_commits(group, state).count();
+        }
+        let numbers = self.numbers(group).into_iter().flat_map(|numbers| numbers.offsets.values().flatten());
+        state.offsets.len() - numbers.filter(|number| **number >= numbering.first).count()
+    }
+
+    /// Returns a group's inherited offsets without their numbers, from the last to the first.
+    fn inherited_commits<'a>(
+        &'a self,
+        group: &'a str,
+        state: &'a GroupOffsetsState,
+    ) -> impl Iterator<Item = Record<'a>> {
+        let (numbers, first) = (self.numbers(group), self.offsets.numbering.first);
+        state.offsets.iter().filter_map(move |(of, committed)| {
+            let (block, place) = block_of(*of);
+            let number = numbers.and_then(|numbers| numbers.offsets.get(&block)).map(|block| block[place]);
+            if number < Some(first) { self.commit(group, *of, committed) } else { None }
+        })
+    }
+
+    /// Returns the same of all groups' members, whose numbers are below those of the offsets.
+    fn inherited_members(&self) -> impl Iterator<Item = Record<'_>> {
+        let numbering = &self.offsets.numbering;
         let never_numbered = self.groups.iter().filter_map(move |(group, _)| {
             let has_number = self.numbers(group).is_some_and(|numbers| numbers.members.is_some());
             (!has_number).then(|| self.members(group, numbering.began_ms))
@@ -152,7 +195,7 @@ impl OffsetsView {
             let (_, timestamp) = numbers.members.filter(|(number, _)| *number < numbering.first)?;
             Some(self.members(group, timestamp))
         });
-        commits.chain(never_numbered).chain(numbered_earlier)
+        never_numbered.chain(numbered_earlier)
     }
 
     fn numbers(&self, group: &str) -> Option<&GroupNumbers> {
