@@ -22,10 +22,11 @@ CLIENTS = [
 STANDARD, PACED = f"--seed {SEED} --patience 120", "--pace 60 --patience 150"
 STAGING, STRACE = "-- --set katomic.txn.staging", [mark.full, mark.needs("strace")]
 MINUTES_5 = {"marks": FULL, "seconds": (300, 10)}
+AFFECT_READERS = "kill-follower,cut-follower,pause-follower,freeze-disk-follower,transfer,kill-leader,cut-leader"
 FAULTS = [
     stage("faults", f"{STANDARD} --bulk", marks=EXTENDED, seconds=(90, 10)),
     stage("faults-commit", f"{STANDARD} --order commit", marks=[*EXTENDED, mark.profile("release")], seconds=(60, 10)),
-    stage("faults-moved", f"{STANDARD} --moved", marks=EXTENDED, seconds=(60, 10)),
+    stage("faults-moved", f"{STANDARD} --moved", marks=EXTENDED, seconds=(60, 10), faults=AFFECT_READERS),
     *(stage(f"faults-seed-{seed}", f"{PACED} --seed {seed}", marks=FULL, seconds=(720, 5)) for seed in range(1, 6)),
     stage("faults-five-nodes", f"{PACED} --seed 7 --nodes 5", **MINUTES_5),
     stage("faults-replicated", f"{PACED} --seed 6 {STAGING}=replicated", **MINUTES_5),

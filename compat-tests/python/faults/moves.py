@@ -11,7 +11,7 @@ from harness import request
 from nemesis import Cluster
 from nodes import Node, wait_until
 
-LIMIT, BYTES_PER_SECOND = "katomic.network.out.bytes.per.second", 100_000
+LIMIT, BYTES_PER_SECOND = "katomic.network.out.bytes.per.second", 250_000
 # Added to each workload that has readers. They have no rack.
 ROLES = " reader:read_committed reader:read_uncommitted"
 SERIES = re.compile(r'^katomic_reader_moves_total\S*reason="(\w+)"\S* (\d+)', re.MULTILINE)
