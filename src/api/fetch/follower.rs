@@ -44,20 +44,23 @@ pub(super) fn refusal(api: &Api) -> Option<MoveReason> {
     (!api.cluster.is_fresh()).then_some(MoveReason::Stale)
 }
 
-/// Runs a read. Returns None if this follower stops serving before it ends.
-pub(super) async fn while_serving<T>(api: &Api, read: impl Future<Output = T>) -> Option<T> {
+/// Runs a read. Fails if this follower stops serving before it ends.
+pub(super) async fn while_serving<T>(api: &Api, read: impl Future<Output = T>) -> Result<T, MoveReason> {
     let mut read = std::pin::pin!(read);
     loop {
         let result = tokio::time::timeout(CHECK_EVERY, &mut read).await.ok();
-        if let Some(reason) = refusal(api) {
-            if api.reading.state().visit.end(Instant::now()) {
-                api.log.egress().count_move(reason);
-            }
-            return None;
+        match (refusal(api), result) {
+            (Some(reason), _) => return Err(reason),
+            (None, Some(result)) => return Ok(result),
+            (None, None) => {}
         }
-        if result.is_some() {
-            return result;
-        }
+    }
+}
+
+/// Records that all of a connection's partitions are refused.
+pub(super) fn note_refusal(api: &Api, reason: MoveReason) {
+    if api.reading.state().visit.end(Instant::now()) {
+        api.log.egress().count_move(reason);
     }
 }
 

@@ -48,6 +48,7 @@ use super::view::{PartitionRole, View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, errors, metrics};
 use crate::config::limits::{FETCH_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::config::log_throttle::LogThrottle;
+use crate::egress::MoveReason;
 use crate::read::sessions::{FetchContext, Sessions, Watched};
 use crate::read::{Fetch, FetchPartition, Isolation, PartitionRead, ReadPiece, Reads, SegmentError, Share};
 use crate::state::{Machine, offsets_topic};
@@ -79,9 +80,13 @@ impl FetchParams {
     }
 
     /// Ends a fetch that its follower no longer serves.
-    fn refuse(&mut self, api: &Api, began: Instant) -> Reads {
+    fn refuse(&mut self, api: &Api, reason: MoveReason, began: Instant) -> Reads {
         checks::add_resumed(api, &mut self.watched, &mut self.partitions);
         self.partitions.iter_mut().for_each(|partition| partition.refused = Some(E::NotLeaderOrFollower));
+        // Only the next fetch refuses the idle partitions.
+        if !self.watched.has_idle() {
+            follower::note_refusal(api, reason);
+        }
         Reads { fetched: Vec::new(), share: None, waited: began.elapsed() }
     }
 }
@@ -144,8 +149,8 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::later(async move {
         let reading = read(&api, (fetch, isolation, is_limited), &mut requested, held, began);
         let reads =
-            if context.follows { Box::pin(follower::while_serving(&api, reading)).await } else { Some(reading.await) };
-        let Reads { mut fetched, share, waited } = reads.unwrap_or_else(|| requested.refuse(&api, began));
+            if context.follows { Box::pin(follower::while_serving(&api, reading)).await } else { Ok(reading.await) };
+        let Reads { mut fetched, share, waited } = reads.unwrap_or_else(|why| requested.refuse(&api, why, began));
         if requested.readable().zip(&fetched).any(|(of, found)| is_behind(found, of.wanted.from)) {
             context.caught_up = Box::pin(recheck(&api, &requested, &mut fetched, context.follows)).await;
         }

@@ -119,7 +119,7 @@ fn returned(call: &Call<'_>, state: &mut State, how: Return, now: Instant) {
     static THROTTLE: LogThrottle = LogThrottle::new();
     call.api.reading.node.clients.returned(&state.redirects, how, now);
     state.target = None;
-    if state.redirects.set_away(false) && how == Return::WithoutProgress {
+    if state.redirects.set_away(false) && matches!(how, Return::WithoutProgress | Return::Doubtful) {
         call.api.log.egress().count_move(MoveReason::NoProgress);
         if let Some(left_out) = THROTTLE.allow() {
             let (client_id, host) = (&*call.caller.client_id, &*call.caller.host);

@@ -85,6 +85,7 @@ pub(super) async fn round(api: &Api, epoch: i32, heavy: &[Arc<Reading>]) {
     let is_movable = |state: &State| {
         state.returns == Returns::Always
             && state.may_use(1)
+            && !state.redirects.is_settling(Instant::now())
             && !api.reading.node.clients.stays(&state.redirects, Instant::now())
     };
     if fresh.is_empty() || !heavy.iter().any(|reading| is_movable(&reading.state())) {

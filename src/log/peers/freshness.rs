@@ -18,7 +18,7 @@ const FRESH_WITHIN: Duration = Duration::from_secs(2);
 const SHUNNED_FOR: Duration = Duration::from_secs(60);
 /// If heartbeats were overdue for this long, as during a pause of the process, old ones may wait in the socket.
 const SILENCE: Duration = Duration::from_millis(500);
-/// They are then ignored for this long.
+/// They are then ignored for this long, and a sixth of the silence: while the disk is busy, each takes 10 ms.
 const BACKLOG_READ_WITHIN: Duration = Duration::from_millis(150);
 
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ impl Freshness {
         match heard.last {
             Some((newer, _)) if newer > term => return,
             Some((same, at)) if same == term && at + interval + SILENCE < now => {
-                heard.ignored_until = Some(now + BACKLOG_READ_WITHIN);
+                heard.ignored_until = Some(now + BACKLOG_READ_WITHIN + ((now - at) / 6).min(FRESH_WITHIN));
             }
             Some(_) | None => {}
         }
@@ -113,7 +113,9 @@ impl Freshness {
     /// Returns whether this leader may send readers to a follower.
     pub fn takes_readers(&self, node: u64, matched: LogIndex, now: Instant) -> bool {
         self.followers.lock().get(&node).is_some_and(|follower| {
-            follower.commits.are_shown_by(matched, now) && follower.stale_at.is_none_or(|at| at + SHUNNED_FOR < now)
+            follower.was_fresh
+                && follower.commits.are_shown_by(matched, now)
+                && follower.stale_at.is_none_or(|at| at + SHUNNED_FOR < now)
         })
     }
 }
@@ -138,10 +140,10 @@ mod tests {
     #[test]
     fn heartbeats_that_waited_during_a_pause_make_no_follower_fresh() {
         let (freshness, start) = (Freshness::default(), Instant::now());
-        for (beat, committed) in [(0, 5), (90, 5), (90, 6), (92, 80)] {
+        for (beat, committed) in [(0, 5), (30, 5), (30, 6), (35, 6), (37, 80)] {
             freshness.hear(Term(2), LogIndex(committed), BEAT, start + beat * BEAT);
         }
-        assert_eq!([6, 80].map(|visible| freshness.is_fresh(LogIndex(visible), start + 92 * BEAT)), [false, true]);
+        assert_eq!([6, 80].map(|visible| freshness.is_fresh(LogIndex(visible), start + 37 * BEAT)), [false, true]);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! A client that comes back with the offsets at which it left stays on the leader for five minutes. The offsets belong
 //! to a connection, because the consumers of one host often share a client id. A closed connection leaves them to the
-//! client's next one.
+//! client's next one. For the same reason, only clear evidence keeps all of a client's connections on the leader.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -16,6 +16,10 @@ use crate::read::sessions::{Named, Wanted};
 use crate::types::Offset;
 
 const STAYS_FOR: Duration = Duration::from_secs(300);
+/// A follower that has sent a consumer back still refuses it for up to this long.
+const SETTLES_FOR: Duration = Duration::from_secs(4);
+/// A consumer that is refused again in that time stays only this long.
+const BOUNCED_STAYS_FOR: Duration = Duration::from_secs(60);
 /// Clients ask the leader again after five minutes. If a partition had no records, so late a return proves nothing.
 pub(in crate::api) const REDIRECT_HOLDS_FOR: Duration = Duration::from_secs(240);
 /// A closed connection's offsets outlast those five minutes.
@@ -30,7 +34,12 @@ const CLIENTS_MAX: usize = 4096;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::api) enum Return {
     WithProgress,
+    /// This connection left records unread, and still asks for them.
     WithoutProgress,
+    /// The offsets are the same, but there was nothing to read, or another consumer may have left them.
+    Doubtful,
+    /// It was sent straight back to a follower that had just stopped serving.
+    Bounced,
 }
 
 /// The redirects of one connection.
@@ -43,13 +52,27 @@ pub(in crate::api) struct Redirects {
     partitions: LinkedHashMap<Named, (Offset, Option<Instant>)>,
     /// It was redirected, and no partition has come back since.
     is_away: bool,
+    /// The offsets are those of a closed connection.
+    is_inherited: bool,
+    /// When it last came back with progress.
+    back_at: Option<Instant>,
+    stays_until: Option<Instant>,
 }
 
 impl Redirects {
     /// Records a partition's redirect.
     pub fn add(&mut self, named: Named, from: Offset, has_records: bool, now: Instant) {
+        if std::mem::take(&mut self.is_inherited) {
+            self.partitions.clear();
+            self.is_away = false;
+        }
         self.partitions.insert(named, (from, (!has_records).then(|| now + REDIRECT_HOLDS_FOR)));
         trim(&mut self.partitions, PARTITIONS_MAX);
+    }
+
+    /// Returns whether it has only just come back from a follower.
+    pub fn is_settling(&self, now: Instant) -> bool {
+        self.back_at.is_some_and(|at| now < at + SETTLES_FOR)
     }
 
     /// Sets whether the connection reads from a follower, and returns whether that is a change.
@@ -60,21 +83,29 @@ impl Redirects {
     /// Checks whether a fetch brings redirected partitions back. A new epoch does so without any fault of a follower.
     pub fn check(&mut self, epoch: i32, fetched: &[(Named, Wanted)], now: Instant) -> Option<Return> {
         if self.epoch != epoch {
-            *self = Self { client: self.client, epoch, ..Self::default() };
+            *self = Self { client: self.client, epoch, stays_until: self.stays_until, ..Self::default() };
         }
         if self.partitions.is_empty() {
             return None;
         }
-        let mut found = None;
+        let mut had_records = None;
         for (named, wanted) in fetched {
             let Some((from, expires)) = self.partitions.remove(named) else { continue };
             if from != wanted.from || expires.is_some_and(|at| at < now) {
                 self.partitions.clear();
+                // This ends a stay, because a client's idle partitions may come back before its busy ones.
+                (self.back_at, self.stays_until) = ((!self.is_inherited).then_some(now), None);
                 return Some(Return::WithProgress);
             }
-            found = Some(Return::WithoutProgress);
+            had_records = had_records.max(Some(expires.is_none()));
         }
-        found
+        let (how, stays_for) = match had_records? {
+            _ if self.is_settling(now) => (Return::Bounced, BOUNCED_STAYS_FOR),
+            true if !self.is_inherited => (Return::WithoutProgress, STAYS_FOR),
+            true | false => (Return::Doubtful, STAYS_FOR),
+        };
+        self.stays_until = Some(now + stays_for);
+        Some(how)
     }
 }
 
@@ -102,7 +133,8 @@ impl Clients {
     }
 
     pub(super) fn disconnect(&self, mut redirects: Redirects, now: Instant) {
-        if !redirects.partitions.is_empty() {
+        if !redirects.partitions.is_empty() || redirects.stays_until.is_some_and(|until| now < until) {
+            redirects.is_inherited = true;
             redirects.partitions = redirects.partitions.into_iter().rev().take(LEFT_PARTITIONS_MAX).collect();
             let mut left = self.left.lock();
             left.insert(redirects.client, (redirects, now + LEFT_FOR));
@@ -110,20 +142,20 @@ impl Clients {
         }
     }
 
-    /// Records a return. Progress ends a stay, because a client's idle partitions may come back before its busy ones.
+    /// Records a return. Progress of a connection that has just begun its client's stay ends that too.
     pub fn returned(&self, of: &Redirects, how: Return, now: Instant) {
         let mut staying = self.staying.lock();
         match how {
-            Return::WithProgress if of.is_away => {}
-            Return::WithProgress => _ = staying.remove(&of.client),
+            Return::WithProgress if !of.is_away && !of.is_inherited => _ = staying.remove(&of.client),
+            Return::WithProgress | Return::Doubtful | Return::Bounced => {}
             Return::WithoutProgress => _ = staying.insert(of.client, now + STAYS_FOR),
         }
         trim(&mut staying, CLIENTS_MAX);
     }
 
-    /// Returns whether this connection's client must not be redirected.
+    /// Returns whether this connection must not be redirected.
     pub fn stays(&self, of: &Redirects, now: Instant) -> bool {
-        self.staying.lock().get(&of.client).is_some_and(|until| now < *until)
+        self.staying.lock().get(&of.client).copied().max(of.stays_until).is_some_and(|until| now < until)
     }
 }
 
@@ -144,7 +176,7 @@ mod tests {
             (vec![at(0, 5)], 0, 300, Some(Return::WithoutProgress)),
             (vec![at(0, 5)], 1, 1, None),
             (vec![at(1, 5), at(0, 6)], 0, 1, Some(Return::WithProgress)),
-            (vec![at(1, 5)], 0, 30, Some(Return::WithoutProgress)),
+            (vec![at(1, 5)], 0, 30, Some(Return::Doubtful)),
             (vec![at(1, 5)], 0, 300, Some(Return::WithProgress)),
         ] {
             let mut redirects = Redirects::default();
@@ -164,7 +196,23 @@ mod tests {
         let mut next = clients.connect(&caller, now);
         let how = next.check(0, &[at(0, 5)], now).unwrap();
         clients.returned(&next, how, now);
+        assert!(!clients.stays(&clients.connect(&caller, now), now), "it may be a second run from the same offset");
+        clients.disconnect(next, now);
         let third = clients.connect(&caller, now);
         assert_eq!([now, now + STAYS_FOR].map(|then| clients.stays(&third, then)), [true, false]);
+    }
+
+    #[test]
+    fn a_return_without_progress_keeps_the_whole_client_unless_its_follower_had_just_sent_it_back() {
+        for (seconds, stays) in [(1, false), (10, true)] {
+            let (clients, caller, now) = (Clients::default(), Caller::this_node(), Instant::now());
+            let mut own = clients.connect(&caller, now);
+            for (from, then) in [(5, now), (6, now + Duration::from_secs(seconds))] {
+                own.add(at(0, from).0, Offset(from), true, then);
+                let how = own.check(0, &[at(0, 6)], then).unwrap();
+                clients.returned(&own, how, then);
+            }
+            assert_eq!([own, clients.connect(&caller, now)].map(|of| clients.stays(&of, now)), [true, stays]);
+        }
     }
 }
