@@ -98,7 +98,7 @@ impl Control {
         }
         let is_full = tick.signal.is_congested
             || tick.limit.is_some_and(|limit| self.mean(MEAN_TICKS, |it| it.written) >= FULL_USE * limit)
-            || self.pacing.is_some_and(|it| self.delivered() >= FULL_USE * it.rate.min(it.capacity));
+            || self.pacing.is_some_and(|it| it.clear == 0 || self.delivered() >= FULL_USE * it.rate.min(it.capacity));
         self.full_score = score(self.full_score, is_full).min(2 * TICKS_A_SECOND);
         self.is_full = self.full_score >= TICKS_A_SECOND;
         pause
@@ -128,7 +128,7 @@ impl Control {
         pacing.hold = pacing.hold.saturating_sub(1);
         pacing.queued = in_a_row(pacing.queued, has_queue && can_give);
         pacing.clear = in_a_row(pacing.clear, !has_queue);
-        pacing.unneeded = in_a_row(pacing.unneeded, !tick.has_waited);
+        pacing.unneeded = in_a_row(pacing.unneeded, !tick.has_waited && !has_queue);
         if has_queue && (delivered > pacing.capacity || !can_give) {
             pacing.capacity += (delivered - pacing.capacity) / MEAN_TICKS as f64;
         }

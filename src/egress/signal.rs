@@ -46,7 +46,9 @@ impl Signal {
     pub fn of(samples: &[Sample], seconds: f64) -> Self {
         let prompt: Vec<&Sample> = samples.iter().filter(|it| !it.is_client_slow).collect();
         let has_queue = wait(&prompt, seconds).is_some_and(|wait| wait > QUEUE_MAX);
-        let is_held_back = |it: &&&Sample| it.unsent > 0 && !it.is_window_limited && (has_queue || it.has_lost);
+        // A small response leaves nothing unsent, so it needs both other signs.
+        let signs = |it: &Sample| u8::from(it.unsent > 0) + u8::from(it.has_lost) + u8::from(has_queue);
+        let is_held_back = |it: &&&Sample| !it.is_window_limited && signs(it) >= 2;
         let held_back = || prompt.iter().filter(is_held_back);
         let delivered = samples.iter().map(|it| it.delivered).sum();
         Self {

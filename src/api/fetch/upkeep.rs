@@ -1,7 +1,7 @@
 //! The periodic work for a node's readers: it adjusts their pace, measures them, and starts the leader's moves.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use super::{follower, spread};
@@ -25,14 +25,16 @@ const LOST_AFTER: Duration = Duration::from_secs(3);
 impl Api {
     /// Paces and spreads this node's readers until the future is dropped.
     pub(crate) async fn manage_readers(self) {
-        tokio::join!(pace(&self), balance(&self));
+        let (api, (_running, stopped)) = (self.clone(), mpsc::channel());
+        // As a task, it would wait behind a thousand busy connections just when it is needed.
+        tokio::task::spawn_blocking(move || pace(&api, &stopped));
+        balance(&self).await;
     }
 }
 
-async fn pace(api: &Api) {
+fn pace(api: &Api, stopped: &mpsc::Receiver<()>) {
     let mut last = Instant::now();
-    loop {
-        tokio::time::sleep(TICK).await;
+    while stopped.recv_timeout(TICK) == Err(mpsc::RecvTimeoutError::Timeout) {
         // The value −1, which stands for no limit, is no `u64`.
         let limit = api.log.read(|it| api.settings.current(it.configs(), NETWORK_OUT));
         api.log.egress().adjust(std::mem::replace(&mut last, Instant::now()).elapsed(), limit);
