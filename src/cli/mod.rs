@@ -43,6 +43,7 @@ pub struct Cli {
 
 /// The commands.
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "a process has one, and its variants are released")]
 pub enum Command {
     /// Runs a node. Without flags: one node for development, data in ./katomic-data, fsync on.
     ///
