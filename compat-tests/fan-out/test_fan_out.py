@@ -308,7 +308,7 @@ def test_tls_is_paced_and_a_commit_behind_a_fetch_waits_about_a_second(case, net
     assert_undisturbed(readers)
 
 
-@mark.parametrize("fault", ["kill", "stop"])
+@mark.parametrize("fault", ["kill", "stop", "refusal"])
 @mark.long
 def test_moved_readers_outlive_their_follower_and_old_franz_go_is_never_moved(case, fault):
     cluster = start(Cluster(case))
@@ -323,6 +323,10 @@ def test_moved_readers_outlive_their_follower_and_old_franz_go_is_never_moved(ca
     assert old.served_by(cluster.leader()) == old.count
     if fault == "kill":
         follower.kill()
+    elif fault == "refusal":
+        # The follower stays up, and answers NOT_LEADER_OR_FOLLOWER.
+        body = json.dumps({"upsert": {"katomic.reads.spread": False}})
+        assert request(cluster.leader().admin, "PUT /v1/cluster_config", body)[0] == 200
     else:
         assert follower.stop() == 0
     set_limit(cluster, -1)

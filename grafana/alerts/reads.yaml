@@ -26,7 +26,7 @@ groups:
           description: >-
             Each try stalls a consumer for up to its request timeout. Check that clients can reach the advertised address of every
             node, and log in there. Until then, set katomic.reads.spread=false for the cluster, and remove client.rack from
-            these consumers.
+            these consumers. A consumer with a rack that often restarts at the same offset counts too, and is harmless.
       - alert: KatomicNetworkFullOnAllNodes
         expr: min by (job) (avg_over_time(katomic_network_full[5m])) > 0.8
         for: 30m

@@ -2,6 +2,9 @@
 
 use crate::api::Caller;
 
+/// The software name of franz-go.
+pub(in crate::api) const FRANZ_GO: &str = "kgo";
+
 /// How a client behaves when the follower that it reads from fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::api) enum Returns {
@@ -23,7 +26,7 @@ impl Returns {
             // Confluent's 7.4 is Apache Kafka's 3.4. Earlier versions stay with an offline replica (KAFKA-14379).
             "apache-kafka-java" if own.ends_with("-ccs") || own.ends_with("-ce") => (&[7, 4], Self::Unknown),
             "apache-kafka-java" => (&[3, 4], Self::Unknown),
-            "kgo" => (&[1, 22, 4], Self::WithNewEpoch),
+            FRANZ_GO => (&[1, 22, 4], Self::WithNewEpoch),
             _ if caller.is_librdkafka() || version.contains("rdkafka-") => (&[2, 3], Self::Unknown),
             _ => return Self::Unknown,
         };

@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::spread;
-use crate::api::view::PartitionRole;
+use crate::api::connection::software::FRANZ_GO;
+use crate::api::view::{PartitionRole, id};
 use crate::api::{Api, Call};
 use crate::egress::MoveReason;
 use crate::types::{Offset, TopicPartition};
@@ -42,6 +43,16 @@ pub(super) fn refusal(api: &Api) -> Option<MoveReason> {
         return Some(MoveReason::Stopping);
     }
     (!api.cluster.is_fresh()).then_some(MoveReason::Stale)
+}
+
+/// Returns the leader and its epoch, if a refusal must also name it as the preferred replica. After the error alone,
+/// franz-go would ask this follower again for half an hour.
+pub(super) fn way_back(call: &Call<'_>, role: PartitionRole) -> Option<(i32, i32)> {
+    if matches!(role, PartitionRole::Leads(_)) || *call.caller.software != *FRANZ_GO || !call.api.names_leaders() {
+        return None;
+    }
+    let status = call.api.cluster.status();
+    Some((id(status.leader.filter(|leader| *leader != status.node_id)?).0, status.term.leader_epoch()))
 }
 
 /// Runs a read. Fails if this follower stops serving before it ends.

@@ -272,6 +272,8 @@ struct ResponseContext {
     epoch: i32,
     /// The cluster view for leader hints, if the response may carry them.
     view: Option<View>,
+    /// See [`follower::way_back`].
+    way_back: Option<(i32, i32)>,
 }
 
 impl ResponseContext {
@@ -279,7 +281,17 @@ impl ResponseContext {
         let (version, follows) = (call.version, matches!(role, PartitionRole::Follows(_)));
         let has_hints = version >= LEADER_HINTS && !matches!(role, PartitionRole::Leads(_)) && call.api.names_leaders();
         let view = has_hints.then(|| call.api.cluster.view());
-        Self { version, isolation, redirects: false, follows, caught_up: true, certain: false, epoch: -1, view }
+        Self {
+            version,
+            isolation,
+            redirects: false,
+            follows,
+            caught_up: true,
+            certain: false,
+            epoch: -1,
+            view,
+            way_back: follower::way_back(call, role),
+        }
     }
 
     /// Records the lease and the epoch. Call it after the read.
@@ -420,6 +432,11 @@ fn answer(requested: &PartitionParams, read: Result<PartitionRead, E>, context: 
     let not_leader = matches!(error, Some(E::NotLeaderOrFollower | E::FencedLeaderEpoch));
     let view = context.view.as_ref().filter(|view| not_leader && view.leader.0 >= 0);
     let (topic, index) = requested.named.clone();
+    let preferred = match (error, context.way_back) {
+        (None, _) => requested.redirect.filter(|_| context.redirects).map(|to| to.0),
+        (Some(E::NotLeaderOrFollower), Some((leader, epoch))) if epoch == requested.wanted.leader_epoch => Some(leader),
+        (Some(_), _) => None,
+    };
     PartitionAnswer {
         topic,
         index,
@@ -428,7 +445,7 @@ fn answer(requested: &PartitionParams, read: Result<PartitionRead, E>, context: 
         last_stable_offset,
         log_start_offset: bounds.map_or(-1, |bounds| bounds.log_start_offset.0),
         aborted: (context.isolation == Isolation::ReadCommitted).then_some(aborted),
-        preferred_replica: requested.redirect.filter(|_| context.redirects && error.is_none()).map_or(-1, |to| to.0),
+        preferred_replica: preferred.unwrap_or(-1),
         leader: view.map(|view| (view.leader.0, view.leader_epoch)),
         batches,
     }
