@@ -61,7 +61,7 @@ fn topic_restore_recovers_a_deleted_topics_records_configs_and_group_offsets() {
         site.delete_topic(topic);
         site.load.lock().write(1);
         site.run(&format!("topic restore {topic} --from store")).unwrap();
-        assert_eq!((site.picture(topic, 3), site.lag("readers", topic)), (before, vec![2.into()]));
+        assert_eq!((site.picture(topic, 3), site.lag("readers", topic)), (before, vec![2.into(), 0.into(), 1.into()]));
         site.produce(topic, b"later\n");
     }
 }

@@ -158,9 +158,9 @@ impl Client {
         m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]).encode(&mut body, 0).unwrap();
         self.send_raw(m::ApiKey::DescribeShareGroupOffsets as i16, 1, &body);
         let mut body = self.receive_raw().expect("an answer").1[1..].to_vec();
-        let code = (&body[body.len() - 5..]).get_i16();
-        if code != 0 {
-            return Err(code);
+        // A refused group ends with a message, and has no partition and so no lag.
+        if !body.ends_with(&[0; 5]) {
+            return Err(m::DescribeShareGroupOffsetsResponse::decode(&mut &body[..], 0).unwrap().groups[0].error_code);
         }
         // Without the lag, this is the version that `kafka-protocol` knows.
         let at = body.len() - BEHIND_LAG - 8;
