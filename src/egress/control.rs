@@ -27,6 +27,8 @@ const RATE_MIN: f64 = 0.8;
 /// Delivering this multiple of the capacity without a queue disproves it.
 const WIDER: f64 = 1.15;
 const READERS_PART_MIN: f64 = 0.1;
+/// Readers with less of the link are not the cause of its queue.
+const CROWD_USE: f64 = 0.3;
 /// A link or a limit is full above this use.
 const FULL_USE: f64 = 0.8;
 /// The longest wait for the sockets to empty when pacing begins.
@@ -47,6 +49,8 @@ pub(super) struct Tick {
     pub fetched: f64,
     /// The part of `written` that never waits for the bucket.
     pub unpaced: f64,
+    /// The part of `written` in responses that are watched, but not large.
+    pub watched: f64,
     pub has_waited: bool,
     pub peer_round_trip: Option<Duration>,
     /// The operator's limit.
@@ -75,6 +79,8 @@ struct Pacing {
     queued: u32,
     clear: u32,
     unneeded: u32,
+    /// Watched responses make up most of the readers' bytes.
+    has_crowd: bool,
 }
 
 /// Counts evidence. It rises only if that shows in more than two ticks of three.
@@ -125,6 +131,9 @@ impl Control {
     fn pace(&mut self, mut pacing: Pacing, tick: &Tick) -> Option<Pacing> {
         let (has_queue, delivered) = (tick.signal.has_queue, self.delivered());
         let can_give = self.left_of(pacing.rate) > READERS_PART_MIN * pacing.rate;
+        if self.fetched() > CROWD_USE * pacing.rate {
+            pacing.has_crowd = self.mean(MEAN_TICKS, |it| it.watched) > self.fetched() / 2.0;
+        }
         pacing.hold = pacing.hold.saturating_sub(1);
         pacing.queued = in_a_row(pacing.queued, has_queue && can_give);
         pacing.clear = in_a_row(pacing.clear, !has_queue);
@@ -158,7 +167,13 @@ impl Control {
 
     /// Returns what the other bytes leave of a rate.
     fn left_of(&self, rate: f64) -> f64 {
-        rate - self.mean(MEAN_TICKS, |it| it.unpaced)
+        rate - self.mean(MEAN_TICKS, if self.paces_watched() { |it| it.unpaced } else { |it| it.unpaced + it.watched })
+    }
+
+    /// Returns whether smaller responses wait too, because they fill the queue. Otherwise a thousand of them would
+    /// overflow it, and some sockets would lose every retransmission until their clients time out.
+    pub fn paces_watched(&self) -> bool {
+        self.pacing.is_some_and(|pacing| pacing.has_crowd)
     }
 
     /// Returns the bytes per second for large responses, if they are limited.

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Readers with a backlog fill every queue on the link, and Raft's entries and the responses to commits then wait
-//! behind their records. So large responses go slightly slower than the link, and nothing else ever waits here. See
+//! behind their records. So large responses go slightly slower than the link, and only fetches ever wait here. See
 //! decision 15 in `docs/decisions/`.
 //!
 //! Begin reading at `Egress::adjust`, which runs twenty times a second.
@@ -19,7 +19,7 @@ mod socket;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -54,6 +54,8 @@ pub(crate) struct Egress {
     senders: AtomicUsize,
     /// What each socket gets in a second while the link is full, and otherwise 0.
     socket_rate: AtomicU64,
+    /// See `Control::paces_watched`.
+    paces_watched: AtomicBool,
     control: Mutex<Control>,
     report: Mutex<ReadReport>,
 }
@@ -92,7 +94,8 @@ impl Egress {
             delivered: rate(signal.delivered + other + small + self.unobserved.swap(0, Relaxed)),
             written: rate(other + fetched),
             fetched: rate(fetched),
-            unpaced: rate(other + small + watched),
+            unpaced: rate(other + small),
+            watched: rate(watched),
             has_waited: self.bucket.has_delayed(now),
             peer_round_trip: self.peer_round_trip.lock().take(),
             limit: limit.map(|limit| limit as f64),
@@ -101,6 +104,7 @@ impl Egress {
         let mut control = self.control.lock();
         let pause = control.after(&tick);
         self.bucket.set_rate(control.readers_rate().map(|rate| rate as u64), now + pause);
+        self.paces_watched.store(control.paces_watched(), Relaxed);
         let each = control.delivered() / samples.len().max(1) as f64;
         self.socket_rate.store(if control.is_full() { each as u64 } else { 0 }, Relaxed);
         self.update_report(|report| {

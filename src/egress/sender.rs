@@ -22,9 +22,9 @@ pub(crate) enum ResponseKind {
     /// It answers no fetch.
     Other,
     Small,
-    /// Its socket is sampled.
+    /// Its socket is sampled. It waits for the bucket only if such responses fill the link.
     Watched,
-    /// It also waits for the bucket.
+    /// Its socket is sampled, and it waits for the bucket.
     Large,
 }
 
@@ -66,7 +66,9 @@ impl Sender {
             (self.turn, self.turn_bytes) = (None, 0);
             return Poll::Ready(usize::MAX);
         }
-        if kind != ResponseKind::Large {
+        let is_in_crowd = kind == ResponseKind::Watched && self.egress.paces_watched.load(Relaxed);
+        if kind != ResponseKind::Large && !is_in_crowd {
+            (self.turn, self.turn_bytes) = (None, 0);
             return Poll::Ready(rest);
         }
         self.set_counted(true);

@@ -107,7 +107,7 @@ fn info(fd: RawFd) -> Option<Info> {
         window_limited: Duration::from_micros(info.tcpi_rwnd_limited),
         round_trip: Duration::from_micros(info.tcpi_rtt.into()),
         round_trip_min: Duration::from_micros(info.tcpi_min_rtt.into()),
-        segments_in_flight: info.tcpi_unacked.saturating_sub(info.tcpi_sacked),
+        segments_in_flight: (info.tcpi_unacked + info.tcpi_retrans).saturating_sub(info.tcpi_sacked + info.tcpi_lost),
         segment_bytes: info.tcpi_snd_mss,
         unsent: info.tcpi_notsent_bytes,
         window: info.tcpi_snd_wnd,
