@@ -26,6 +26,7 @@ const UP: f64 = 1.007;
 const RATE_MIN: f64 = 0.8;
 /// Delivering this multiple of the capacity without a queue disproves it.
 const WIDER: f64 = 1.15;
+const DRAINING: f64 = 1.1;
 const READERS_PART_MIN: f64 = 0.1;
 /// Readers with less of the link are not the cause of its queue.
 const CROWD_USE: f64 = 0.3;
@@ -135,7 +136,9 @@ impl Control {
             pacing.has_crowd = self.mean(MEAN_TICKS, |it| it.watched) > self.fetched() / 2.0;
         }
         pacing.hold = pacing.hold.saturating_sub(1);
-        pacing.queued = in_a_row(pacing.queued, has_queue && can_give);
+        // If more arrives than is written, the queue comes from bytes that the sockets took earlier.
+        let is_draining = delivered > DRAINING * self.mean(MEAN_TICKS, |it| it.written);
+        pacing.queued = in_a_row(pacing.queued, has_queue && can_give && !is_draining);
         pacing.clear = in_a_row(pacing.clear, !has_queue);
         pacing.unneeded = in_a_row(pacing.unneeded, !tick.has_waited && !has_queue);
         if has_queue && (delivered > pacing.capacity || !can_give) {
@@ -266,6 +269,23 @@ mod tests {
         model.given.signal.has_queue = true;
         let (read, _) = model.run(120);
         assert!(read > 0.95 * 0.3, "{read}");
+    }
+
+    #[test]
+    fn pacing_goes_on_while_the_sockets_of_a_crowd_empty() {
+        let (mut control, signal) = (Control::default(), Signal { has_queue: true, ..Signal::default() });
+        for _ in 0..10 * TICKS_A_SECOND {
+            let written = control.readers_rate().unwrap_or(LINK);
+            control.after(&Tick {
+                delivered: LINK,
+                written,
+                fetched: written,
+                watched: written,
+                signal,
+                ..Tick::default()
+            });
+        }
+        assert_eq!((control.readers_rate(), control.paces_watched()), (Some(RATE_MIN * LINK), true));
     }
 
     #[test]
