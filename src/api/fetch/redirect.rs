@@ -41,6 +41,7 @@ impl Redirect {
         now: Instant,
     ) -> Option<Self> {
         let (cluster, mut state) = (&call.api.cluster, call.api.reading.state());
+        call.api.reading.node.clients.note_rack(&mut state.redirects, rack);
         if let Some(how) = state.redirects.check(epoch, fetched, now) {
             returned(call, &mut state, how, now);
         }

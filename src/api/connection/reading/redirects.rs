@@ -20,6 +20,10 @@ const STAYS_FOR: Duration = Duration::from_secs(300);
 const SETTLES_FOR: Duration = Duration::from_secs(4);
 /// A consumer that is refused again in that time stays only this long.
 const BOUNCED_STAYS_FOR: Duration = Duration::from_secs(60);
+/// librdkafka can send one more fetch with a partition that it is just moving. This is how soon that arrives, and how
+/// many in a row are expected while its partitions start one by one.
+const ECHO_WITHIN: Duration = Duration::from_secs(2);
+const ECHOES_MAX: u8 = 16;
 /// Clients ask the leader again after five minutes. If a partition had no records, so late a return proves nothing.
 pub(in crate::api) const REDIRECT_HOLDS_FOR: Duration = Duration::from_secs(240);
 /// A closed connection's offsets outlast those five minutes.
@@ -57,6 +61,12 @@ pub(in crate::api) struct Redirects {
     /// When it last came back with progress.
     back_at: Option<Instant>,
     stays_until: Option<Instant>,
+    /// A hash of its rack, or 0.
+    rack: u64,
+    sends_echoes: bool,
+    /// Until when the next fetch is no return, and how many such fetches came in a row.
+    echo_until: Option<Instant>,
+    echoes: u8,
 }
 
 impl Redirects {
@@ -65,6 +75,9 @@ impl Redirects {
         if std::mem::take(&mut self.is_inherited) {
             self.partitions.clear();
             self.is_away = false;
+        }
+        if self.sends_echoes && !self.partitions.contains_key(&named) {
+            self.echo_until = Some(now + ECHO_WITHIN);
         }
         self.partitions.insert(named, (from, (!has_records).then(|| now + REDIRECT_HOLDS_FOR)));
         trim(&mut self.partitions, PARTITIONS_MAX);
@@ -83,11 +96,17 @@ impl Redirects {
     /// Checks whether a fetch brings redirected partitions back. A new epoch does so without any fault of a follower.
     pub fn check(&mut self, epoch: i32, fetched: &[(Named, Wanted)], now: Instant) -> Option<Return> {
         if self.epoch != epoch {
-            *self = Self { client: self.client, epoch, stays_until: self.stays_until, ..Self::default() };
+            self.partitions.clear();
+            (self.epoch, self.is_away, self.back_at) = (epoch, false, None);
         }
         if self.partitions.is_empty() {
             return None;
         }
+        if self.echo_until.take().is_some_and(|until| now < until) && !self.is_inherited && self.echoes < ECHOES_MAX {
+            self.echoes += 1;
+            return None;
+        }
+        self.echoes = 0;
         let mut had_records = None;
         for (named, wanted) in fetched {
             let Some((from, expires)) = self.partitions.remove(named) else { continue };
@@ -129,7 +148,16 @@ impl Clients {
     pub(super) fn connect(&self, caller: &Caller, now: Instant) -> Redirects {
         let client = self.hasher.hash_one(Client::of(caller));
         let left = self.left.lock().remove(&client).filter(|(_, until)| now < *until);
-        left.map_or_else(|| Redirects { client, ..Redirects::default() }, |(redirects, _)| redirects)
+        let left = left.map(|(redirects, _)| redirects).unwrap_or_default();
+        Redirects { client, sends_echoes: caller.is_librdkafka(), ..left }
+    }
+
+    /// Forgets what a consumer in another rack has left, because that one was sent to another follower.
+    pub fn note_rack(&self, of: &mut Redirects, rack: Option<&str>) {
+        let rack = rack.map_or(0, |rack| self.hasher.hash_one(rack));
+        if of.rack != rack {
+            *of = Redirects { client: of.client, sends_echoes: of.sends_echoes, rack, ..Redirects::default() };
+        }
     }
 
     pub(super) fn disconnect(&self, mut redirects: Redirects, now: Instant) {
@@ -183,6 +211,16 @@ mod tests {
             redirects.add(at(0, 5).0, Offset(5), true, now);
             redirects.add(at(1, 5).0, Offset(5), false, now);
             assert_eq!(redirects.check(epoch, &fetched, now + Duration::from_secs(seconds)), expected, "{fetched:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_first_fetch_of_librdkafka_right_after_a_redirect_is_no_return() {
+        let (caller, now) = (Caller { software: "librdkafka".into(), ..Caller::this_node() }, Instant::now());
+        let mut redirects = Clients::default().connect(&caller, now);
+        for (delay, is_return) in [(Duration::ZERO, false), (Duration::ZERO, true), (ECHO_WITHIN, true)] {
+            redirects.add(at(0, 5).0, Offset(5), true, now);
+            assert_eq!(redirects.check(0, &[at(0, 5)], now + delay).is_some(), is_return);
         }
     }
 
