@@ -48,8 +48,7 @@ fn a_failed_restore_names_the_missing_objects_and_the_restorable_range() {
     refused(&format!("{url}/nothing"), &[], &["nothing has no backup"]);
 
     // The last objects hold one awaited entry each, so the store had confirmed each before the next was sent.
-    let is_whole = |path: &PathBuf| !name(path).contains('#');
-    let log: Vec<PathBuf> = files(&prefix.join("log")).into_keys().filter(is_whole).collect();
+    let log: Vec<PathBuf> = files(&prefix.join("log")).into_keys().collect();
     let lost = &log[log.len() - 3];
     let reachable = (name(lost)[..20].parse::<u64>().unwrap() - 1).to_string();
     let advice = format!("--to-index {reachable}");

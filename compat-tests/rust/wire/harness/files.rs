@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair};
 
-/// Lists the files below a folder that may change meanwhile.
+/// Lists the files below a folder that may change meanwhile. Leaves out those that a store is about to rename.
 pub fn paths(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<_> = entries.flat_map(|path| if path.is_dir() { paths(&path) } else { vec![path] }).collect();
+    all.retain(|path| !path.file_name().unwrap().to_string_lossy().contains('#'));
     all.sort();
     all
 }
