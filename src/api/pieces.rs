@@ -8,6 +8,8 @@ use crate::types::varint;
 
 /// Smaller pieces are copied into the surrounding buffer, which costs about as much as an entry in a vectored write.
 pub(super) const PIECE_BYTES_MIN: usize = 512;
+/// Room for a response with a few partitions, so that its buffer need not grow field by field.
+const FIRST_BYTES: usize = 256;
 
 pub(super) struct Pieces {
     pub flexible: bool,
@@ -18,7 +20,7 @@ pub(super) struct Pieces {
 
 impl Pieces {
     pub fn new(flexible: bool) -> Self {
-        Self { flexible, head: BytesMut::new(), done: Vec::new() }
+        Self { flexible, head: BytesMut::with_capacity(FIRST_BYTES), done: Vec::new() }
     }
 
     /// Writes an array of structs. `write` writes one with its tagged fields.
