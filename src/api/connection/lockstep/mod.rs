@@ -55,6 +55,8 @@ struct Own {
     fetches_as: Option<Registration>,
     /// The client whose offsets this connection is committing, until the OffsetCommit or EndTxn is answered.
     commits_for: Option<Client>,
+    /// Its last request was a fetch that got a hold.
+    is_held: bool,
 }
 
 /// A connection's registration in [`Clients`].
@@ -108,7 +110,8 @@ impl Lockstep {
         let registration = own.fetches_as.get_or_insert_with(|| Registration::new(&self.clients, Client::of(caller)));
         let mut alone = self.clients.get_mut(&registration.client).filter(|fetching| fetching.connections == 1)?;
         let hold = alone.rounds.on_fetch(&fetch.partitions, now.into())?.min(fetch.wait_max);
-        (hold > Duration::ZERO).then(|| {
+        own.is_held = hold > Duration::ZERO;
+        own.is_held.then(|| {
             let (release, released) = oneshot::channel();
             alone.hold = Some(release);
             Hold { released, until: now + hold }
@@ -139,7 +142,10 @@ impl Lockstep {
 
     /// Releases a held fetch, because another request arrived on this connection.
     pub(in crate::api) fn another_request(&self) {
-        self.with_own(|fetching| fetching.hold = None);
+        let was_held = std::mem::take(&mut self.own.lock().is_held);
+        if was_held {
+            self.with_own(|fetching| fetching.hold = None);
+        }
     }
 
     /// Records that this connection is committing offsets for `client`, directly or in a transaction.
