@@ -222,7 +222,8 @@ async fn a_forward_clock_jump_expires_no_backup() {
     sweeps.release();
     rig.until("a third base is stored", |rig| rig.keys("/bases/").len() == 3).await;
     rig.sweep().await;
-    assert_eq!(rig.backup().range().await.start, first);
+    // Until the log reaches the third base, that one begins a range of its own.
+    assert_eq!(rig.full_backup().await.range().await.start, first);
 
     // The same time, but reached as time passes.
     rig.set_clock(25 * HOUR_MS);
