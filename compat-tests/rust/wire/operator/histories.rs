@@ -66,7 +66,6 @@ fn restore_each_of_two_histories(before_its_tenure: impl Fn(&mut Site)) {
     }
 }
 
-/// An upload in progress has a `#` in its name.
 fn is_marker(path: &std::path::Path) -> bool {
     path.parent().is_some_and(|folder| folder.ends_with("tenures"))
 }
