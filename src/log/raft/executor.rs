@@ -10,7 +10,7 @@
 //! - Every wakeup is followed by a poll that starts after it, either inline or by the home.
 //! - One thread polls a task at a time. Only the home waits for its lock. Other threads leave the task to the home.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,6 +35,8 @@ const POLLS_MAX: usize = 16;
 thread_local! {
     /// The distinct tasks that this thread has woken and not yet polled. None outside [`run_woken`].
     static WOKEN: RefCell<Option<VecDeque<Arc<Task>>>> = const { RefCell::new(None) };
+    /// The emptied list between two calls, so that a write allocates none.
+    static SPARE: Cell<VecDeque<Arc<Task>>> = const { Cell::new(VecDeque::new()) };
 }
 
 /// Whether this node is the only member of its cluster. Clones share the flag. With other members, Raft's work stays
@@ -76,7 +78,7 @@ fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     if WOKEN.with_borrow(Option::is_some) {
         return work();
     }
-    WOKEN.set(Some(VecDeque::new()));
+    WOKEN.set(Some(SPARE.take()));
     let _rest = SendHome;
     let done = work();
     // A connection's thread survives a panic, but the process must not survive one inside Raft.
@@ -91,7 +93,9 @@ struct SendHome;
 
 impl Drop for SendHome {
     fn drop(&mut self) {
-        WOKEN.take().into_iter().flatten().for_each(|task| task.home.wake());
+        let mut rest = WOKEN.take().unwrap_or_default();
+        rest.drain(..).for_each(|task| task.home.wake());
+        SPARE.set(rest);
     }
 }
 
