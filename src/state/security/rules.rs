@@ -21,7 +21,7 @@ pub(crate) const SEED: &str = "seed";
 
 /// Returns the key under which a value is stored.
 pub(crate) fn key(name: &str) -> String {
-    format!("{LEADER_DEFAULT}security.{name}")
+    [LEADER_DEFAULT, "security.", name].concat()
 }
 
 /// See the module.

@@ -21,6 +21,7 @@ struct Version {
     file_cache: [&'static str; 2],
 }
 
+const STATISTICS: &str = "memory.stat";
 const V1: Version = Version {
     limit: "memory.limit_in_bytes",
     usage: "memory.usage_in_bytes",
@@ -49,9 +50,17 @@ pub(super) fn remaining(read: impl Fn(&Path) -> Option<String>) -> Option<Memory
     Some(least)
 }
 
+/// Returns only the limit of [`remaining`]. It leaves out the cgroups' statistics, which are costly to read.
+pub(super) fn limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    remaining(|path| if path.ends_with(STATISTICS) { None } else { read(path) }).map(|memory| memory.limit)
+}
+
 /// Returns the version, the mount point and the directory of this process's cgroup, if a line of `mountinfo` is a
 /// cgroup mount that can have the memory controller.
 fn own_cgroup<'a>(mount: &'a str, cgroups: &str) -> Option<(&'static Version, &'a Path, PathBuf)> {
+    if !mount.contains("cgroup") {
+        return None;
+    }
     let (place, file_system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
     let (root, mount_point) = (place.next()?, Path::new(place.next()?));
@@ -73,7 +82,7 @@ fn own_cgroup<'a>(mount: &'a str, cgroups: &str) -> Option<(&'static Version, &'
 fn below_limit(version: &Version, cgroup: &Path, read: impl Fn(&Path) -> Option<String>) -> Option<Memory> {
     let number = |name| read(&cgroup.join(name))?.trim().parse::<u64>().ok();
     let (limit, usage) = (number(version.limit)?, number(version.usage)?);
-    let stat = read(&cgroup.join("memory.stat")).unwrap_or_default();
+    let stat = read(&cgroup.join(STATISTICS)).unwrap_or_default();
     let cache = version.file_cache.iter().filter_map(|key| value_of(&stat, key)).sum();
     Some(Memory {
         available: limit.saturating_sub(usage.saturating_sub(cache)),
@@ -84,10 +93,7 @@ fn below_limit(version: &Version, cgroup: &Path, read: impl Fn(&Path) -> Option<
 
 /// Returns the number after `key` in lines of the form `key number`.
 fn value_of(text: &str, key: &str) -> Option<u64> {
-    text.lines().find_map(|line| {
-        let mut words = line.split_whitespace();
-        if words.next()? == key { words.next()?.parse().ok() } else { None }
-    })
+    text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' ')?.split_whitespace().next()?.parse().ok())
 }
 
 #[cfg(test)]
@@ -100,6 +106,7 @@ mod tests {
 
     fn figures(files: &[(&str, &str)]) -> Option<(u64, u64, u64)> {
         let read = |path: &Path| files.iter().find(|file| Path::new(file.0) == path).map(|file| file.1.to_owned());
+        assert_eq!(limit(read), remaining(read).map(|memory| memory.limit));
         remaining(read).map(|memory| (memory.available, memory.free, memory.limit))
     }
 

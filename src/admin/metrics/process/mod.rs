@@ -51,7 +51,7 @@ pub(super) fn record() -> String {
 
 /// Returns the most memory that this process may have.
 pub(crate) fn memory_limit() -> Option<u64> {
-    memory::remaining(|path| std::fs::read_to_string(path).ok()).map(|memory| memory.limit)
+    memory::limit(|path| std::fs::read_to_string(path).ok())
 }
 
 #[cfg(test)]
