@@ -76,6 +76,18 @@ def test_workers_share_a_group_through_kills_of_the_only_node_and_of_each_worker
     shop.check_outputs(once="plain" not in workers)
 
 
+@mark.parametrize("worker", extended("go"))
+def test_a_worker_waits_while_every_node_refuses_connections(case, worker):
+    """After the kill of a node, it depends on chance whether franz-go gives up. At its start, it always would."""
+    node = Node(case)
+    shop = Shop(case, worker, node.kafka)
+    process = shop.start()
+    case.wait("six refused connections", lambda: len(process.lines("connection refused")) >= 6)
+    node.start()
+    shop.feed()
+    shop.check_outputs()
+
+
 @mark.parametrize(
     ("worker", "refusal"),
     [

@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -33,6 +35,7 @@ func main() {
 		kgo.RequestRetries(1000),       // The client repeats a call after a retriable error.
 		kgo.RetryTimeout(5*time.Minute),
 		kgo.AlwaysRetryEOF(), // Otherwise a crash of the leader can look like a missing login, which is fatal.
+		kgo.Dialer(dial),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 	)
 	exitOn(err)
@@ -76,6 +79,16 @@ func main() {
 		time.Sleep(time.Duration(failures) * 200 * time.Millisecond)
 	}
 	log.Fatalf("stopped: %d transactions in a row were aborted", attempts)
+}
+
+// dial reports a failed connection as a closed one, which the client retries. It can otherwise give up at once while
+// no node runs. For TLS, use a tls.Dialer here.
+func dial(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
+	if failed, ok := errors.AsType[*net.OpError](err); ok && ctx.Err() == nil {
+		failed.Err = fmt.Errorf("%v (%w)", failed.Err, net.ErrClosed)
+	}
+	return conn, err
 }
 
 // checkRead exits unless the client can recover from the error.
