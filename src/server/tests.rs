@@ -41,7 +41,7 @@ fn a_panic_is_logged_and_ends_the_process_unless_a_connection_is_closed_for_it()
         let fields = &line["fields"];
         assert_eq!((&line["level"], &fields["message"]), (&"ERROR".into(), &"panic: torn 7".into()), "{said}");
         assert_eq!((&fields["thread"], &fields["ends_the_process"]), (&thread.into(), &signal.is_some().into()));
-        assert!(fields["place"].as_str().is_some_and(|place| place.starts_with("src/server/mod.rs:")), "{said}");
+        assert!(fields["place"].as_str().is_some_and(|place| place.starts_with("src/server/tests.rs:")), "{said}");
         assert_eq!(fields["backtrace"].as_str().is_some_and(|trace| trace.contains("server::")), backtrace == "1");
     }
 }
