@@ -81,8 +81,8 @@ func main() {
 	log.Fatalf("stopped: %d transactions in a row were aborted", attempts)
 }
 
-// dial reports a failed connection as a closed one, which the client retries. It can otherwise give up at once while
-// no node runs. For TLS, use a tls.Dialer here.
+// dial reports a failed connection as a closed one, which the client retries. Without this, the client can give up at
+// once while no node runs. For TLS, use a tls.Dialer here.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
 	if failed, ok := errors.AsType[*net.OpError](err); ok && ctx.Err() == nil {

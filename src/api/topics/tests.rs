@@ -148,7 +148,7 @@ fn create_topics_and_delete_topics_responses_round_trip_in_every_version() {
         }
     }
     for version in 1..=6 {
-        let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(text("nobody"))]);
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(text("absent"))]);
         let response = deleted(deletions(&request, &machine, version.min(5)), version);
         let mut bytes = crate::api::whole(&encode(&response, version));
         let read: DeleteTopicsResponse = Decodable::decode(&mut bytes, version).expect("own bytes are read");

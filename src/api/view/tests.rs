@@ -24,7 +24,7 @@ fn metadata_lists_voters_as_replicas_and_in_sync_voters_as_the_isr() {
     assert_eq!(view.in_sync, ids(&[1, 2, 4]), "the leader always is");
     assert_eq!(view.offline, ids(&[3]));
     status.members.iter_mut().for_each(|member| member.in_sync = false);
-    assert_eq!(named(&self::view(&status)), [1, 2, 3, 4, 5], "nobody was heard yet");
+    assert_eq!(named(&self::view(&status)), [1, 2, 3, 4, 5], "no member is in sync yet");
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn the_advertised_leader_epoch_never_decreases_and_skips_leaderless_terms() {
     };
     assert_eq!(reported(5, None, 4), 4, "term 5 has no leader yet");
     assert_eq!(reported(5, Some(2), 4), 5);
-    assert_eq!(reported(9, None, 4), 5, "elections nobody wins raise the term alone");
+    assert_eq!(reported(9, None, 4), 5, "failed elections do not raise the leader epoch");
     assert_eq!(reported(9, None, 6), 6);
     assert_eq!(reported(9, Some(3), 6), 9);
 }
@@ -67,8 +67,8 @@ fn a_dead_leader_stays_in_the_broker_list_briefly_after_failover() {
         let view = View::new(&status, Term(4), &known, false);
         view.brokers.iter().map(|broker| broker.node_id).collect::<Vec<_>>()
     };
-    assert_eq!(named(5, Some(2), Some(2)), [1, 2], "the first leader that is told of is no change");
-    assert_eq!(named(6, None, Some(1)), [1, 2, 3], "nobody leads yet");
+    assert_eq!(named(5, Some(2), Some(2)), [1, 2], "the first known leader is not a leader change");
+    assert_eq!(named(6, None, Some(1)), [1, 2, 3], "term 6 has no leader yet");
     assert_eq!(named(6, Some(3), Some(1)), [1, 2, 3], "the dead leader is named");
     *known.reported.lock() = Some((Term(6), Instant::now().checked_sub(NAMED_AFTER_CHANGE)));
     assert_eq!(named(6, Some(3), Some(1)), [1, 3], "and then no more");
