@@ -10,6 +10,7 @@ from collections.abc import Callable
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 CLUSTER = {"bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092")}
+REFRESH = {"topic.metadata.refresh.interval.ms": 3000}  # By default, a new topic can go unnoticed for five minutes.
 NAME = os.getenv("WORKER_NAME", "shipping-1")  # Unique to each instance, and the same after its restart.
 FATAL = KafkaError._FATAL, KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.GROUP_AUTHORIZATION_FAILED
 ATTEMPTS, TIMEOUT = 5, 30
@@ -56,13 +57,12 @@ def report(error: KafkaError | None, output: Message) -> None:
 def main() -> None:
     producer = Producer({
         **CLUSTER, "transactional.id": NAME, "partitioner": "murmur2_random", "on_delivery": report,
-        "connections.max.idle.ms": 10_000,  # Ends a hang of librdkafka after a restart of Apache Kafka.
+        "connections.max.idle.ms": 10_000, **REFRESH,  # Together they end librdkafka's hang after a restart of Kafka.
     })
     retry(producer.init_transactions)  # Fences an earlier instance of this name, and ends its transaction.
     consumer = Consumer({
         **CLUSTER, "group.id": "shipping", "group.instance.id": NAME, "isolation.level": "read_committed",
-        "enable.auto.commit": False, "auto.offset.reset": "earliest",
-        "topic.metadata.refresh.interval.ms": 3000,  # By default, a new topic can go unnoticed for five minutes.
+        "enable.auto.commit": False, "auto.offset.reset": "earliest", **REFRESH,
     })
     batch: list[Message] = []
     # A rebalance revokes all partitions. Their next owners read the unfinished batch again.

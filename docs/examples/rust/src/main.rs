@@ -1,12 +1,11 @@
 //! Writes an invoice and a shipment for each order, exactly once: a transaction has the outputs and the offsets.
 
-use std::{collections::BTreeMap, convert::Infallible, env, error::Error, process, thread, time::Duration};
-
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::RDKafkaErrorCode::{self, Fatal, GroupAuthorizationFailed, TopicAuthorizationFailed};
 use rdkafka::error::{KafkaError::MessageConsumption, KafkaError::Transaction, KafkaResult};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList, message::BorrowedMessage};
+use std::{collections::BTreeMap, convert::Infallible, env, error::Error, process, thread, time::Duration};
 
 const FATAL: [RDKafkaErrorCode; 3] = [Fatal, GroupAuthorizationFailed, TopicAuthorizationFailed];
 const ATTEMPTS: u32 = 5;
@@ -23,12 +22,13 @@ fn work() -> Result<Infallible, Box<dyn Error>> {
     let name = env::var("WORKER_NAME").unwrap_or("shipping-1".into()); // Unique, and the same after a restart.
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", env::var("KATOMIC_BOOTSTRAP").unwrap_or("127.0.0.1:9092".into()));
-    config.set("connections.max.idle.ms", "10000"); // Ends a hang of librdkafka after a restart of Apache Kafka.
+    // Together these two end librdkafka's hang after a restart of Apache Kafka.
+    config.set("connections.max.idle.ms", "10000").set("topic.metadata.refresh.interval.ms", "3000");
     let producer = config.clone().set("transactional.id", &name).set("partitioner", "murmur2_random").create()?;
     retry(|| FutureProducer::init_transactions(&producer, TIMEOUT))?; // Fences an earlier instance of this name.
     config.set("group.id", "shipping").set("group.instance.id", &name).set("isolation.level", "read_committed");
     config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest").remove("connections.max.idle.ms");
-    let consumer: BaseConsumer = config.set("topic.metadata.refresh.interval.ms", "3000").create()?;
+    let consumer: BaseConsumer = config.create()?;
     consumer.subscribe(&["orders"])?; // If the topic is created later, the next refresh finds it.
     let mut failures = 0;
     while failures < ATTEMPTS {
