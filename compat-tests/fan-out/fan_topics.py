@@ -65,10 +65,22 @@ class Topic:
                 producer.flush(60)
                 (producer.commit_transaction if commits else producer.abort_transaction)(60)
 
+    def row_seconds(self, megabits: float) -> float:
+        return len(self.partitions) * RECORD_BYTES * 8 / (megabits * 1e6)
+
+    def write_evenly(self, megabits: float, seconds: float) -> None:
+        """Never exceeds the rate. `growing` makes up for a wait, as for the producer id, and that can fill a link."""
+        with self.producer() as producer:
+            for _ in range(round(seconds / self.row_seconds(megabits))):
+                due = time.monotonic() + self.row_seconds(megabits)
+                self.send(producer, 1)
+                producer.flush(60)
+                time.sleep(max(due - time.monotonic(), 0))
+
     @contextlib.contextmanager
     def growing(self, megabits: float) -> Iterator[None]:
         """Writes at this rate, or as fast as the cluster acknowledges."""
-        is_over, row_seconds = threading.Event(), len(self.partitions) * RECORD_BYTES * 8 / (megabits * 1e6)
+        is_over, row_seconds = threading.Event(), self.row_seconds(megabits)
 
         def write() -> None:
             with self.producer() as producer:

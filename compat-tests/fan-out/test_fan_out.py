@@ -361,8 +361,7 @@ def test_nothing_moves_below_a_full_link(network):
     begin(readers, topic)
     await_end(readers, topic)
     # Six readers and two followers take half of the link, for two rounds of moves.
-    with topic.growing(2.5):
-        time.sleep(9)
+    topic.write_evenly(2.5, seconds=9)
     await_end(readers, topic)
     assert moves(cluster) == 0
     assert [served_records(node) for node in followers(cluster)] == [0, 0]
