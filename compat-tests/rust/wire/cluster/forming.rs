@@ -68,6 +68,12 @@ impl Nodes {
         members.iter().map(|member| (member["node_id"].as_u64().unwrap(), member["voter"] == true)).collect()
     }
 
+    /// Returns whether every membership change is committed. During joint consensus the new voters are listed already,
+    /// but an election still needs a majority of the old ones.
+    fn is_settled(&self, at: usize) -> bool {
+        self.status(at).is_some_and(|status| status["changing"] == false && status["committed"] == status["last"])
+    }
+
     /// Waits until these nodes are ready, and are all the members of one cluster, and vote. Returns their ids.
     fn await_voters(&self, nodes: &[usize]) -> Vec<u64> {
         let mut ids = Vec::new();
@@ -76,7 +82,8 @@ impl Nodes {
             let mut voters: Vec<_> = ids.iter().map(|id| (*id, true)).collect();
             voters.sort_unstable();
             let is_ready = |at: usize| has_status(&self.all[at].admin, "ready");
-            ids.len() == nodes.len() && nodes.iter().all(|at| is_ready(*at) && self.members(*at) == voters)
+            ids.len() == nodes.len()
+                && nodes.iter().all(|at| is_ready(*at) && self.members(*at) == voters && self.is_settled(*at))
         });
         ids
     }
