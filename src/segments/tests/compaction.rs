@@ -580,7 +580,17 @@ proptest! {
     ) {
         let steps = steps_of(&ops);
         let (one, other) = (replica(1, &steps, &one), replica(2, &steps, &other));
-        let (one, other) = (files(&one.disk), files(&other.disk));
+        // `settle` does not wait for a cancelled compaction, which may still be removing its drafts.
+        let [one, other] = [&one, &other].map(|world| {
+            for _ in 0..1_000 {
+                let found = files(&world.disk);
+                if !found.keys().any(|path| path.ends_with(".cleaned")) {
+                    return found;
+                }
+                std::thread::sleep(std::time::Duration::from_millis(10));
+            }
+            panic!("a draft is never removed: {:?}", files(&world.disk).keys());
+        });
         prop_assert_eq!(one.keys().collect::<Vec<_>>(), other.keys().collect::<Vec<_>>());
         prop_assert!(one == other, "contents differ");
     }
