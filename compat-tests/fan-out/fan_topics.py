@@ -69,7 +69,7 @@ class Topic:
         return len(self.partitions) * RECORD_BYTES * 8 / (megabits * 1e6)
 
     def write_evenly(self, megabits: float, seconds: float) -> None:
-        """Never exceeds the rate. `growing` makes up for a wait, as for the producer id, and that can fill a link."""
+        """Never exceeds the rate. `growing` sends a burst after its producer has waited, which can fill a link."""
         with self.producer() as producer:
             for _ in range(round(seconds / self.row_seconds(megabits))):
                 due = time.monotonic() + self.row_seconds(megabits)
