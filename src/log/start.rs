@@ -81,7 +81,7 @@ fn config(cluster: &str, timing: RaftTiming) -> Config {
         // A restarted leader needs a new term, because its in-memory state is gone.
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // `allow_elections` enables them once this process may vote.
+        // `maintenance::stand` enables them.
         enable_elect: false,
         ..Config::default()
     }
@@ -227,7 +227,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         wake: parts.wake,
     };
     let failed = |error: &dyn std::fmt::Display| LogError::Raft(error.to_string());
-    let network = LeaseNetwork::new(Network(parts.peers.clone()), parts.lease.clone());
+    let network = LeaseNetwork::new(Network(parts.peers.clone()), parts.lease);
     let raft =
         Raft::new(id, Arc::new(config), network, parts.store.clone(), machine).await.map_err(|error| failed(&error))?;
     parts.sequencer.start(raft.clone(), tokio::runtime::Handle::current());
@@ -238,7 +238,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         // As one of Raft's tasks, it runs on the thread that has synced.
         TypeConfig::spawn(parts.sequencer.clone().follow_syncs(parts.store.durable()));
     }
-    spawn_boxed(allow_elections(raft.clone(), parts.lease, parts.peers.clone(), parts.sequencer.clone()));
+    spawn_boxed(maintenance::stand(raft.clone(), parts.peers.clone(), parts.sequencer.clone()));
     spawn_boxed(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
     let local = Local {
         raft: raft.clone(),
@@ -282,14 +282,6 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         Role::Invited => {}
     }
     Ok(raft)
-}
-
-/// Enables elections once the previous process's promise not to vote has expired, subject to maintenance mode.
-async fn allow_elections(raft: Raft, lease: Arc<Lease>, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
-    while !lease.may_vote() {
-        tokio::time::sleep(Duration::from_millis(lease.votes_in_ms().max(1))).await;
-    }
-    maintenance::stand(raft, peers, sequencer).await;
 }
 
 /// Passes leadership changes to the sequencer until Raft stops. The channel is not updated on each commit.

@@ -284,9 +284,6 @@ impl Membership {
             return Err(MembershipError::NoLeader);
         }
         let _one = self.lock_changes().await?;
-        if self.is_joint() {
-            return Err(MembershipError::Busy);
-        }
         // The node may have been removed meanwhile, and this change must not add it again.
         match self.peers.named().get(&id) {
             Some(now) if now == node => return Ok(()),

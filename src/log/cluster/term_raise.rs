@@ -41,7 +41,7 @@ impl Transfer {
         let vote = Vote::new((wanted.0 - 1).max(term.0 + 1), NO_NODE);
         // With this log id, Raft refuses the vote once the node has an entry of a later leader.
         let mut request = VoteRequest::new(vote, Some(log_id(LogIndex(u64::MAX), term)));
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(Vote::new_committed(term.0, self.me));
         if !self.sequencer.leads(term) || !self.raft.vote(request).await.is_ok_and(|it| it.vote_granted) {
             return Err(TransferError::NotLeader);
         }

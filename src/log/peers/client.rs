@@ -17,8 +17,8 @@ use futures_util::{Stream, StreamExt, stream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use tokio::task::JoinHandle;
@@ -35,8 +35,7 @@ use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::{self, TypeConfig};
 use crate::types::{LogIndex, Term};
 
-type AppendStream<'s> =
-    Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
+type AppendStream<'s> = Pin<Box<dyn Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<AppendStream<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
 /// Creates the clients for openraft.
@@ -149,7 +148,7 @@ impl Client {
     async fn append_one(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let pieces = message::encode_append(&request, &self.peers.in_sync());
         let (class, sent) = (self.class, crate::os::Instant::now());
         let (committed, follower) = (index_of(request.leader_commit), (self.target, Term(request.vote.leader_id.term)));
@@ -216,9 +215,9 @@ fn unexpected(what: &str) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string(format!("the peer answered {what}")))
 }
 
-fn appended(frame: Frame) -> io::Result<StreamAppendResult<TypeConfig>> {
+fn appended(frame: Frame) -> io::Result<AppendResult<TypeConfig>> {
     expect(&frame, message::APPENDED)?;
-    message::decode_appended(frame.body).map_err(io::Error::other)
+    Ok(message::decode_appended(frame.body).map_err(io::Error::other)?.map_err(Into::into))
 }
 
 /// A stream of appends on one connection. One task both sends and receives, which saves each entry a task switch.
@@ -253,7 +252,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     }
 
     /// Returns the next result, or None once the input has ended and all responses have arrived.
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         loop {
             match self.event().await? {
                 Event::Request(None) => self.input = None,
@@ -327,7 +326,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     }
 
     /// Fails the stream if the peer needs entries that are about to be purged. openraft then offers it a checkpoint.
-    fn within_the_log(&self, result: StreamAppendResult<TypeConfig>) -> io::Result<StreamAppendResult<TypeConfig>> {
+    fn within_the_log(&self, result: AppendResult<TypeConfig>) -> io::Result<AppendResult<TypeConfig>> {
         let purge_index = self.link.peers.purge_index.load(Ordering::Relaxed);
         match &result {
             Ok(matched) if matched.map_or(0, |id| id.index()) < purge_index => {
@@ -361,12 +360,8 @@ impl RaftNetworkV2<TypeConfig> for Client {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        Ok(match self.append_one(rpc).await? {
-            Ok(matched) if matched < last => AppendEntriesResponse::PartialSuccess(matched),
-            result => result.into(),
-        })
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        self.append_one(rpc).await
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, _option: RPCOption) -> Opening<'s>
@@ -446,6 +441,6 @@ fn ballot(request: &VoteRequest<TypeConfig>) -> Ballot {
     Ballot {
         vote: types::encode_vote(&request.vote).to_vec(),
         last: request.last_log_id.as_ref().map(message::id_of),
-        transfer: request.leadership_transfer,
+        transfer: request.leadership_transfer_from.is_some(),
     }
 }

@@ -7,7 +7,7 @@
 use std::io;
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::TypeConfigExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -32,8 +32,9 @@ impl Heartbeats {
         &self,
         local: &Local,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> io::Result<AppendEntriesResponse<TypeConfig>> {
+    ) -> io::Result<AppendResult<TypeConfig>> {
         let (vote, came, is_empty) = (request.vote, TypeConfig::now(), request.entries.is_empty());
+        let matched = request.prev_log_id;
         let promised = async {
             tokio::time::sleep(RAFT_ANSWERS_WITHIN).await;
             let has_seen = local.raft.with_raft_state(move |state| {
@@ -47,7 +48,7 @@ impl Heartbeats {
                 *self.stuck_at.lock() = None;
                 response.map_err(io::Error::other)
             }
-            true = promised, if is_empty => Ok(AppendEntriesResponse::Success),
+            true = promised, if is_empty => Ok(Ok(matched)),
         }
     }
 

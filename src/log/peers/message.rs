@@ -304,9 +304,7 @@ pub fn decode_append(mut body: Bytes) -> Result<(AppendEntriesRequest<TypeConfig
     let whole = body.len();
     let vote = get_vote(&mut body)?;
     let prev_log_id = get_id(&mut body)?;
-    // openraft's stream of an ended term can read the commit index of the same node's next term. This log may have
-    // other entries there.
-    let leader_commit = get_id(&mut body)?.filter(|id| id_of(id).0 <= vote.leader_id.term);
+    let leader_commit = get_id(&mut body)?;
     let mut in_sync = Vec::new();
     for _ in 0..count(&mut body, 8)? {
         in_sync.push(body.get_u64_le());
@@ -465,15 +463,5 @@ mod tests {
         let body = Bytes::from(encode(&ask, Some(Bytes::from_static(b"more"))).concat());
         assert_eq!(decode::<PeerRequest>(body.clone()).expect("decodes"), (ask, Bytes::from_static(b"more")));
         assert!(decode::<PeerRequest>(body.slice(..5)).is_err());
-    }
-
-    #[test]
-    fn append_entries_ignores_a_commit_index_from_a_later_term_than_its_leaders() {
-        for (later_by, is_kept) in [(0, true), (1, false)] {
-            let mut sent = append();
-            sent.leader_commit = Some(of_id((sent.vote.leader_id.term + later_by, 8)));
-            let (received, _) = decode_append(encode_append(&sent, &[]).concat().into()).unwrap();
-            assert_eq!(received.leader_commit.is_some(), is_kept);
-        }
     }
 }

@@ -81,8 +81,6 @@ pub struct Peers {
     /// A random id that distinguishes this process from another with the same node id.
     process: [u8; 16],
     raft: OnceLock<Raft>,
-    /// Decides when this node may vote.
-    lease: Arc<Lease>,
     catch_up: Arc<CatchUp>,
     /// A weak reference, because the handler holds this struct.
     cluster: OnceLock<Weak<dyn server::ClusterHandler>>,
@@ -188,7 +186,7 @@ impl Peers {
         identity: Identity,
         me: Node,
         mut seeds: Vec<String>,
-        lease: Arc<Lease>,
+        _lease: Arc<Lease>,
         catch_up: Arc<CatchUp>,
     ) -> Arc<Self> {
         seeds.sort();
@@ -206,7 +204,6 @@ impl Peers {
             seeds,
             process,
             raft: OnceLock::new(),
-            lease,
             catch_up,
             cluster: OnceLock::new(),
             pulling: Mutex::default(),

@@ -11,11 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 
-use super::cross_check::Local;
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities, Claim};
 use super::message::{self, Answer, Ballot, Class, ClusterStatus, Hello, PeerRequest};
@@ -224,7 +223,7 @@ async fn appends(
         // One sync completes many appends, and their responses share one system call.
         let mut responses = Vec::new();
         for result in chunk {
-            let result = result.map_err(io::Error::other)?;
+            let result = result.map_err(io::Error::other)?.map_err(Into::into);
             id += 1;
             frame::write(&mut responses, message::APPENDED, id, &[message::encode_appended(&result)]).await?;
         }
@@ -294,8 +293,8 @@ async fn calls(
                 let Some(local) = peers.cross_check.passed().await else { return Ok(()) };
                 let request = append_of(frame, peers, true)?;
                 *led = Some(Term(request.vote.leader_id.term));
-                let result = append_once(peers, local, request).await?;
-                (message::APPENDED, vec![result])
+                let result = peers.heartbeats.answer(local, request).await?.map_err(Into::into);
+                (message::APPENDED, vec![message::encode_appended(&result)])
             }
             message::ASK => {
                 let (ask, attached) = message::decode(frame.body).map_err(io::Error::other)?;
@@ -309,16 +308,6 @@ async fn calls(
         peers.meters.latency.record(came.elapsed());
     }
     Ok(())
-}
-
-async fn append_once(peers: &Peers, local: &Local, request: AppendEntriesRequest<TypeConfig>) -> io::Result<Bytes> {
-    let prev = request.prev_log_id;
-    let last = request.entries.last().map(|entry| entry.log_id).or(prev);
-    let response = peers.heartbeats.answer(local, request).await?;
-    if matches!(response, AppendEntriesResponse::Conflict) && prev.is_none() {
-        return Err(io::Error::other("a log conflict without a previous entry"));
-    }
-    Ok(message::encode_appended(&response.into_stream_result(prev, last)))
 }
 
 /// Handles a request, and returns the response with its attachment.
@@ -336,10 +325,6 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
         (_, Some(raft)) => raft,
     };
     let answer = match ask {
-        // openraft forgets its promise not to vote on a restart. A leadership transfer overrides that promise.
-        PeerRequest::Vote(ballot) | PeerRequest::PreVote(ballot) if !ballot.transfer && !peers.lease.may_vote() => {
-            Answer::No("this node has just been started, and may have promised not to vote".to_owned())
-        }
         PeerRequest::Vote(ballot) => vote(peers, raft, ballot, false).await,
         PeerRequest::PreVote(ballot) => vote(peers, raft, ballot, true).await,
         PeerRequest::CrossCheck(report) => peers.cross_check.answer(peers, report),
@@ -388,7 +373,10 @@ async fn vote(peers: &Peers, raft: &Raft, ballot: Ballot, pre: bool) -> Answer {
         return Answer::No("a vote that cannot be decoded".to_owned());
     };
     let mut request = VoteRequest::new(vote, ballot.last.map(message::of_id));
-    request.leadership_transfer = ballot.transfer;
+    if ballot.transfer {
+        // A ballot does not name the leader that asked for it. If this node follows a later one, its term is too low.
+        request.leadership_transfer_from = raft.with_raft_state(|state| *state.vote_ref()).await.ok();
+    }
     let voted = if pre { raft.pre_vote(request).await } else { raft.vote(request).await };
     match voted {
         Ok(response) => Answer::Voted {

@@ -317,11 +317,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         Ok(self.shared.tail.lock().vote)
     }
 
-    /// Returns nothing if `start` has been purged. A replication stream that is being closed can still ask for it, and
-    /// openraft would send whatever it gets as the entries from `start` on.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = self.read(start, end, LOG_READ_BYTES_MAX).await?;
-        Ok(if entries.first().is_some_and(|first| first.log_id.index() == start) { entries } else { Vec::new() })
+        self.read(start, end, LOG_READ_BYTES_MAX).await
     }
 }
 

@@ -27,7 +27,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, u64, Node>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, Node>;
+    type Payload = openraft::EntryPayload<Proposal, Membership>;
     type Entry = openraft::Entry<CommittedLeaderId, Self::Payload>;
     type AsyncRuntime = super::executor::Runtime;
     type Responder<T>
@@ -201,6 +203,9 @@ pub fn members_of(membership: &Membership) -> Members {
 pub fn membership_of(members: Members) -> Result<Membership, EntryError> {
     if members == Members::default() {
         return Ok(Membership::default());
+    }
+    if members.voters.iter().any(std::collections::BTreeSet::is_empty) {
+        return Err(EntryError::Members("a set of voters is empty".to_owned()));
     }
     Membership::new(members.voters, members.nodes).map_err(|error| EntryError::Members(error.to_string()))
 }

@@ -68,19 +68,6 @@ async fn the_raft_storage_passes_openrafts_test_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replication_read_from_a_purged_index_returns_no_later_entries() {
-    use openraft::RaftLogReader;
-    use openraft::storage::RaftLogStorageExt;
-    let (_guard, mut store, _) = Builder.build().await.unwrap();
-    let id = |index| raft_types::log_id(LogIndex(index), Term(1));
-    let entries = (0..6).map(|index| RaftEntry { log_id: id(index), payload: EntryPayload::Blank });
-    store.blocking_append(entries).await.unwrap();
-    store.purge(id(2)).await.unwrap();
-    assert!(store.limited_get_log_entries(1, 6).await.unwrap().is_empty());
-    assert_eq!(store.limited_get_log_entries(3, 6).await.unwrap()[0].log_id, id(3));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[should_panic(expected = "apply skips no entry")]
 async fn a_gap_in_the_applied_entries_is_fatal() {
     let (guard, ..) = Builder.build().await.unwrap();

@@ -105,7 +105,7 @@ impl Membership {
                 return Err(MembershipError::Busy);
             }
             let has_directory = |id: &u64| members.get_node(id).is_some_and(|it| it.directory == node.directory);
-            Ok(members.learner_ids().find(has_directory))
+            Ok(members.non_write_voter_ids().find(has_directory))
         })
     }
 

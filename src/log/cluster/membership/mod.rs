@@ -157,16 +157,14 @@ impl Membership {
         })
     }
 
-    /// Returns whether joint consensus is in effect. A new change could then undo part of the unfinished one.
+    /// Returns whether joint consensus is in effect.
+    #[cfg(test)]
     pub(in crate::log) fn is_joint(&self) -> bool {
         self.metrics(|metrics| metrics.membership_config.membership().get_joint_config().len() > 1)
     }
 
     async fn add(&self, id: Option<u64>, address: &str) -> Result<Changed, MembershipError> {
         let _one = self.lock_changes().await?;
-        if self.is_joint() {
-            return Err(MembershipError::Busy);
-        }
         let not = |why: String| MembershipError::NotAddable { address: address.to_owned(), why };
         let found = self.find(id, address).await.map_err(|error| not(error.to_string()))?;
         let still_looks = || not("it still looks for a cluster; give it these nodes as --seeds".into());
@@ -371,7 +369,7 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
         let heard = progress.heard_ms.get(id).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
         close && heard
     };
-    let ready: BTreeSet<u64> = effective.membership().learner_ids().filter(ready).collect_tree();
+    let ready: BTreeSet<u64> = effective.membership().non_write_voter_ids().filter(ready).collect_tree();
     let voters = effective.voter_ids().collect_tree::<BTreeSet<_>>().len() + ready.len();
     let majority = progress.in_sync.len() + ready.len() > voters / 2;
     (!ready.is_empty() && majority).then_some(ChangeMembers::AddVoterIds(ready))

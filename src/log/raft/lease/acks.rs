@@ -14,8 +14,8 @@ use openraft::network::{
     Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption, RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use parking_lot::Mutex;
@@ -30,8 +30,7 @@ use crate::types::Term;
 #[doc(hidden)]
 pub use self::{LeaseClient as Witness, LeaseNetwork as Witnessed};
 
-type Answers<'s> =
-    Pin<Box<dyn Stream<Item = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
+type Answers<'s> = Pin<Box<dyn Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<Answers<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 
 /// A network factory whose clients renew the lease.
@@ -91,7 +90,7 @@ impl<N: NetStreamAppend<TypeConfig>> NetStreamAppend<TypeConfig> for LeaseClient
         Box::pin(async move {
             let answers = opening.await?.inspect(move |answer| {
                 let pending = answered.lock().pop_front();
-                if let (Some((term, sent)), Ok(Ok(_) | Err(StreamAppendError::Conflict(_)))) = (pending, answer) {
+                if let (Some((term, sent)), Ok(Ok(_) | Err(AppendError::Conflict { .. }))) = (pending, answer) {
                     lease.accepted(term, target, sent);
                 }
             });

@@ -1,8 +1,8 @@
 //! The leader's lease: the time during which no other node can have been elected.
 //!
 //! A follower that accepts an append or a heartbeat promises not to vote for [`PROMISE_MS`]. openraft enforces this,
-//! and [`Lease::may_vote`] covers restarts. So once a quorum has accepted a request, no other node can be elected
-//! within that time of its *sending*. The lease lasts three quarters of that time, to allow for clock drift.
+//! also after a restart. So once a quorum has accepted a request, no other node can be elected within that time of its
+//! *sending*. The lease lasts three quarters of that time, to allow for clock drift.
 //!
 //! openraft's metrics are not used for this, for two reasons. Their clock stops while the machine is suspended. And
 //! openraft's `InflightAppendQueue` counts a request without entries as accepted together with the entries before it,
@@ -53,7 +53,7 @@ impl Sent {
     }
 }
 
-/// Tracks the leader's lease, and a restarted node's promise not to vote.
+/// Tracks the leader's lease.
 #[derive(Debug)]
 pub struct Lease {
     me: u64,
@@ -195,7 +195,7 @@ impl Lease {
         self.renewed.notified().await;
     }
 
-    /// Returns whether this node may vote or request votes. openraft forgets its promise not to on a restart.
+    /// Returns whether an earlier process's promise not to vote has expired. It remains for programs that call it.
     pub fn may_vote(&self) -> bool {
         clock::boot_us() >= self.votes_from_us
     }
