@@ -35,17 +35,19 @@ finds() {
   return 1
 }
 
-# Tries each mutant on the scenarios of leader changes and budgets, then on the first 200 seeds: of the walk, if its name says so.
+# Tries each mutant on the scenarios of leader changes and budgets, then on the first 200 seeds. If its name says so, it
+# gets the scenarios of the standby, or the seeds of the walk.
 mutants() {
-  local program names=("$@") name seed reason missed=0
+  local program names=("$@") name scenarios seed reason missed=0
   program=$(build_mutants)
   [ -x "$program" ] || exit 2
   [ $# -gt 0 ] || mapfile -t names < <(sed -n '/^diff/q; s/^\([a-z-]*\)   .*/\1/p' scripts/sim/mutants.patch)
-  if finds "$program" scenarios::terms; then echo "the scenarios fail without a mutant"; exit 2; fi
+  if finds "$program" scenarios::terms scenarios::standby; then echo "the scenarios fail without a mutant"; exit 2; fi
   for name in "${names[@]}"; do
     export KATOMIC_MUTANT=$name
     if [[ $name == walk-* ]]; then export SIM_WALK=0; else unset SIM_WALK; fi
-    if reason=$(finds "$program" scenarios::terms scenarios::budgets); then echo "$name: caught by a scenario: $reason"; continue; fi
+    if [[ $name == standby-* ]]; then scenarios=(scenarios::standby); else scenarios=(scenarios::terms scenarios::budgets); fi
+    if reason=$(finds "$program" "${scenarios[@]}"); then echo "$name: caught by a scenario: $reason"; continue; fi
     for seed in {0..199}; do
       if reason=$(SIM_SEED=$seed finds "$program" seeds::one_seed --ignored --nocapture); then
         echo "$name: caught by seed $seed: $reason"

@@ -110,7 +110,7 @@ pub const PEER_UNACKNOWLEDGED_BYTES_MAX: usize = 16 << 20;
 /// Appends that a follower has not acknowledged. It matches what openraft buffers on the follower.
 pub const PEER_APPENDS_MAX: usize = 64;
 
-/// Connections from other nodes: four kinds per peer, and some spare for reconnects. Further ones are closed.
+/// Connections from other nodes: five kinds per peer, and some spare for reconnects. Further ones are closed.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
 
 // --- leader: open transactions and waiting requests ---------------------------------------------------
@@ -142,6 +142,9 @@ pub const DOOMED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 100 };
 
 /// Memory overhead of a staged batch or offset, so that many tiny ones count too.
 pub const STAGED_OVERHEAD_BYTES: usize = 128;
+
+/// The size of a node's standby of open transactions. A transaction that would exceed it moves to the log.
+pub(crate) const STANDBY_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 32 << 20 };
 
 /// The default of `katomic.txn.bytes.max`.
 pub(crate) const TXN_BYTES_DEFAULT: usize = 8 << 30;

@@ -146,6 +146,7 @@ impl Leader {
                 }
             }
             Purpose::FeatureLevel => self.stage_handler().declare_staging(cx),
+            Purpose::Standby => self.stage_handler().begin_stream(cx),
             Purpose::Nothing => {}
         }
         // After a raise of the feature level, this writes all groups.
@@ -192,7 +193,8 @@ impl Leader {
             Purpose::Atomic => self.follow_atomic(cx, ticket, None),
             Purpose::Queue => self.queues.ended(cx, &mut self.proposals, ticket, None),
             Purpose::Group(group) => self.groups.write_discarded(cx.now, &group, &mut cx.out),
-            Purpose::LateTopics | Purpose::Link(None) | Purpose::FeatureLevel | Purpose::Nothing => {}
+            Purpose::LateTopics | Purpose::Link(None) | Purpose::FeatureLevel | Purpose::Standby | Purpose::Nothing => {
+            }
         }
         self.group_handler().log_groups(cx);
     }
@@ -236,6 +238,7 @@ impl Leader {
             | Purpose::Deletion(..)
             | Purpose::LateOffsetCommit(_)
             | Purpose::FeatureLevel
+            | Purpose::Standby
             | Purpose::Nothing => {}
         }
         if let Some(token) = purpose.waits() {
@@ -360,6 +363,7 @@ impl Purpose {
             | Purpose::Queue
             | Purpose::Group(_)
             | Purpose::FeatureLevel
+            | Purpose::Standby
             | Purpose::Nothing => None,
         }
     }

@@ -59,6 +59,10 @@ use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
 pub(crate) use transactions::logged::LoggedReason;
+pub(crate) use transactions::placement::StagingStats;
+pub(crate) use transactions::standby::StandbyChange;
+pub(crate) use transactions::standby::protection::{Cover, Exposure};
+pub(crate) use transactions::standby::recovery::KeptStage;
 
 // The names of earlier releases.
 #[doc(hidden)]

@@ -55,6 +55,8 @@ pub(super) enum Purpose {
     Queue,
     /// Raises the feature level.
     FeatureLevel,
+    /// Allows this term's standby.
+    Standby,
     /// No request waits for the result.
     Nothing,
 }
@@ -130,6 +132,11 @@ impl Proposals {
     /// Returns whether a raise of the feature level is in flight.
     pub fn raises_feature_level(&self) -> bool {
         self.in_flight.values().any(|purpose| matches!(purpose, Purpose::FeatureLevel))
+    }
+
+    /// Returns whether the entry that allows a standby is in flight.
+    pub fn allows_standby(&self) -> bool {
+        self.in_flight.values().any(|purpose| matches!(purpose, Purpose::Standby))
     }
 
     /// Returns the number of proposals in flight.

@@ -88,6 +88,8 @@ pub struct StagingSettings {
     /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
     pub(crate) super_users: BTreeSet<String>,
     pub(crate) budgets: Budgets,
+    /// `--mode production`: a single voter logs its transactions, because it has no standby.
+    pub(crate) logs_when_alone: bool,
 }
 
 impl Default for StagingSettings {
@@ -101,6 +103,7 @@ impl Default for StagingSettings {
             is_send_order_default: false,
             super_users: [].into(),
             budgets: Budgets::default(),
+            logs_when_alone: false,
         }
     }
 }
@@ -298,6 +301,7 @@ impl From<&Settings> for StagingSettings {
             is_send_order_default: settings.others.added.txn_order == "send",
             txn_bytes_max: bytes(settings.txn_bytes_max),
             super_users: settings.security.super_users(),
+            logs_when_alone: false,
             budgets: Budgets {
                 producer_bytes: bytes(settings.others.added.producer_bytes_max),
                 transactional_ids: bytes(settings.others.added.txn_ids_max),

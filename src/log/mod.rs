@@ -48,6 +48,7 @@ pub mod raft;
 pub mod sequencer;
 #[cfg(feature = "simulation")]
 pub mod simulation;
+mod standby;
 pub mod start;
 mod status;
 
@@ -79,6 +80,7 @@ use raft::lease::Lease;
 use raft::log_store::LogStore;
 use raft::replica::Replica;
 pub use sequencer::Handling;
+pub(crate) use sequencer::StandbyStatus;
 use sequencer::state_machine::Wake;
 use sequencer::{Raft, Sequencer};
 pub use status::{LogStatus, Member};

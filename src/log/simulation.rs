@@ -151,6 +151,47 @@ pub fn fresh_followers(log: &Log) -> Vec<u64> {
     log.fresh_followers()
 }
 
+/// The kind of the frame that begins a standby's stream.
+pub const STANDBY_COPY: u8 = super::peers::message::STANDBY_COPY;
+/// The kind of the frame that asks for a standby.
+pub const STANDBY_COLLECT: u8 = super::peers::message::STANDBY_COLLECT;
+
+/// What a node's metrics say of the standby.
+#[derive(Clone, Copy, Debug)]
+pub struct StandbyFacts {
+    /// It leads, and keeps busy producers' transactions in a complete standby.
+    pub is_ready: bool,
+    /// It leads, and its crash would abort no transaction.
+    pub is_protected: bool,
+    /// The size of its standby.
+    pub bytes: usize,
+    /// The transactions that it has recovered.
+    pub recovered: u64,
+    /// The transactions that it could not recover.
+    pub lost: u64,
+    /// How often it has told a producer that an earlier leader lost its transaction.
+    pub aborts: u64,
+}
+
+/// Returns what a node's metrics say of the standby.
+pub fn standby(log: &Log) -> StandbyFacts {
+    use crate::leader::{AbortCause, Exposure};
+    let (status, aborts) = (log.standby_status(), log.node.sequencer.staging_stats().aborts);
+    StandbyFacts {
+        is_ready: status.exposure == Some(Exposure::Standby),
+        is_protected: status.is_protected(),
+        bytes: status.bytes,
+        recovered: status.recovered,
+        lost: status.lost,
+        aborts: aborts[AbortCause::LeaderLost as usize] + aborts[AbortCause::RestartableFenced as usize],
+    }
+}
+
+/// Makes a leader go on in a later term, as a link does. Returns whether it did.
+pub async fn raise_term(log: Log, wanted: u64) -> bool {
+    log.node.membership.transfer.raise_term(crate::types::Term(wanted)).await.is_ok()
+}
+
 /// Does what `katomic txn abort --next-commit` does. Returns whether the leader knows the id.
 pub fn abort_next_commit(log: &Log, transactional_id: &str) -> bool {
     log.abort_next_commit(transactional_id).is_ok()

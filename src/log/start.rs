@@ -252,8 +252,9 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let (raft_of_keeper, peers) = (raft.clone(), parts.peers.clone());
     let keeper = CheckpointScheduler { raft: raft_of_keeper, store: parts.store, checkpoints, segments, peers, times };
     spawn_boxed(keeper.run(parts.fatal));
-    spawn_boxed(giver.run(parts.sequencer, store));
+    spawn_boxed(giver.run(parts.sequencer.clone(), store));
     parts.peers.start(raft.clone());
+    spawn_boxed(super::peers::standby::run(parts.peers.clone(), parts.sequencer));
     // A round trip through Raft's core, after which its metrics name the members.
     let is_initialized = raft.is_initialized().await.map_err(|error| failed(&error))?;
     CrossCheck::start(&parts.peers, local);

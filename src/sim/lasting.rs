@@ -5,6 +5,7 @@ use std::path::Path;
 use katomic::disk::{Disk, FaultyDisk};
 use katomic::leader::request::{Produce, Request, Response};
 use katomic::log::cluster::membership::Changed;
+use katomic::log::simulation;
 
 use super::disk::{self, DIR};
 use super::faults::{Fault, strike};
@@ -12,7 +13,7 @@ use super::invariants::everything_ends::has_everything;
 use super::node::NodeId;
 use super::records::batch;
 use super::trace;
-use super::world::{PROBE, World, address};
+use super::world::{PROBE, Staging, World, address};
 
 /// How long a write may take during a fault, an election included.
 const WRITE_WITHIN_MS: u64 = 10_000;
@@ -27,7 +28,7 @@ pub struct Lasting {
 }
 
 /// Every lasting fault.
-pub const ALL: [Lasting; 7] = [
+pub const ALL: [Lasting; 8] = [
     Lasting { name: "latency", nodes: &[3, 5], play: latency },
     Lasting { name: "partial partition", nodes: &[5], play: partial_partition },
     Lasting { name: "slow syncs", nodes: &[3, 5], play: slow_syncs },
@@ -35,6 +36,7 @@ pub const ALL: [Lasting; 7] = [
     Lasting { name: "reverted disk", nodes: &[3, 5], play: reverted_disk },
     Lasting { name: "flipped bit", nodes: &[3], play: flipped_bit },
     Lasting { name: "lost minority", nodes: &[3, 5], play: lost_minority },
+    Lasting { name: "dying leaders", nodes: &[3, 5], play: dying_leaders },
 ];
 
 /// Produces one batch through whichever node leads, and panics unless it is acknowledged in time.
@@ -104,6 +106,27 @@ fn latency(world: &mut World) {
     world.crash(leader);
     // With a round trip near the spread of the election timeouts, about every second election is a split vote.
     must_keep_writing(world, 3 * WRITE_WITHIN_MS);
+}
+
+/// The leader dies three times, and each time comes back before the next. Unless a node has `memory` staging, no
+/// transaction is lost.
+fn dying_leaders(world: &mut World) {
+    let is_protected = !world.setup.staging.contains(&Staging::Memory);
+    for _ in 0..3 {
+        let leader = roles(world)[0];
+        if world.rng.chance(500) {
+            world.kill(leader)
+        } else {
+            world.crash(leader)
+        }
+        must_write(world, WRITE_WITHIN_MS);
+        world.start(leader);
+        let calm_ms = world.rng.between(2_000, 3_000);
+        world.run_ms(calm_ms);
+        for standby in world.nodes().filter_map(|node| world.with(node, simulation::standby)) {
+            assert!(!is_protected || standby.lost + standby.aborts == 0, "one crash lost a transaction: {standby:?}");
+        }
+    }
 }
 
 /// Of five nodes one is dead, and the leader reaches only one follower. That one and the other two are a majority.

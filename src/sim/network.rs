@@ -6,7 +6,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use katomic::leader::request::{Request, Response};
+use katomic::log::peers::message::{Class, Hello, decode};
+use katomic::log::simulation;
 use katomic::simulated::net;
 use katomic::types::ConnectionId;
 
@@ -72,11 +75,48 @@ impl Conn {
 /// The most nodes of a run.
 const NODES_MAX: usize = 5;
 
+/// What a connection between nodes carries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    Entries,
+    Heartbeats,
+    Votes,
+    /// The stream of a standby.
+    Standby,
+    /// A new leader's request for a standby.
+    Collection,
+}
+
+impl Lane {
+    /// Tells the lane by the class in the hello, or else by the kind of the frame after it.
+    fn of(opening: &[u8]) -> Option<Self> {
+        let hello_len = u32::from_le_bytes(*opening.first_chunk()?) as usize;
+        let (hello, _) = decode::<Hello>(Bytes::copy_from_slice(opening.get(17..8 + hello_len)?)).ok()?;
+        match (hello.class, opening.get(16 + hello_len)) {
+            (Class::Append, _) => Some(Self::Entries),
+            (Class::Heartbeat, _) => Some(Self::Heartbeats),
+            (Class::Control, _) => Some(Self::Votes),
+            (_, Some(&simulation::STANDBY_COPY)) => Some(Self::Standby),
+            (_, Some(&simulation::STANDBY_COLLECT)) => Some(Self::Collection),
+            _ => None,
+        }
+    }
+}
+
+/// Holds one lane from one node to another, on the connections below a number.
+#[derive(Clone, Copy, Debug)]
+pub struct Hold {
+    pub lane: Lane,
+    pub hosts: (NodeId, NodeId),
+    pub below: usize,
+}
+
 /// The state of all links.
 #[derive(Debug)]
 pub struct Links {
     /// From node to node.
     pub cut: [[bool; NODES_MAX]; NODES_MAX],
+    pub holds: Vec<Hold>,
     /// From clients to a node.
     pub cut_up: [bool; NODES_MAX],
     /// From a node to clients.
@@ -101,8 +141,8 @@ impl Links {
     pub fn new(rough: bool, rng: Rng) -> Self {
         let none = [false; NODES_MAX];
         let (cut, cut_up, cut_down, is_off) = ([none; NODES_MAX], none, none, none);
-        let (bandwidth, free_us) = Default::default();
-        Self { cut, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, bandwidth, free_us, rough, rng }
+        let (bandwidth, free_us, holds) = Default::default();
+        Self { cut, holds, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, bandwidth, free_us, rough, rng }
     }
 
     /// Returns how long a message between a client and a node takes.
@@ -143,5 +183,9 @@ impl net::Links for Links {
 
     fn is_held(&self, from: NodeId, to: NodeId) -> bool {
         self.cut[from][to] || self.is_off[from] || self.is_off[to]
+    }
+
+    fn is_connection_held(&self, hosts: (NodeId, NodeId), number: usize, opening: &[u8]) -> bool {
+        self.holds.iter().any(|hold| hold.hosts == hosts && number < hold.below && Lane::of(opening) == Some(hold.lane))
     }
 }

@@ -99,6 +99,7 @@ pub struct Counts {
     pub fused_commits: u64,
     pub grants: u64,
     pub partial_steps: u64,
+    pub recovered: u64,
     pub archive_changes: u64,
     pub cold_reads: u64,
     pub restores: u64,

@@ -37,8 +37,10 @@ pub struct Summary {
 
 impl Summary {
     pub fn of(world: &World) -> Self {
-        let (entries, world_ms) = (world.oracle.canon.len(), world.now_us / 1_000);
-        Self { checksum: world.trace.checksum, entries, world_ms, counts: world.oracle.counts }
+        let (entries, world_ms, mut counts) = (world.oracle.canon.len(), world.now_us / 1_000, world.oracle.counts);
+        let running = world.nodes().filter_map(|node| world.with(node, katomic::log::simulation::standby));
+        counts.recovered += running.map(|standby| standby.recovered).sum::<u64>();
+        Self { checksum: world.trace.checksum, entries, world_ms, counts }
     }
 }
 

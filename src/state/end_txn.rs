@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::command::{Batch, Effects, FeatureLevel, TxnAbort, TxnCommit, TxnFence};
-use super::transactions::{LastEnd, StageChunks, TransactionalId, TxnResult};
+use super::transactions::{Known, LastEnd, StageChunks, TransactionalId, TxnResult};
 use super::{At, Machine};
 use crate::types::record_batch::sequence_plus;
 use crate::types::{ProducerIdAndEpoch, Refusal, TopicPartition};
@@ -157,7 +157,9 @@ impl Machine {
         bump: bool,
     ) -> ProducerIdAndEpoch {
         let next = if bump { self.transactions.bumped(producer, &mut self.producers) } else { producer };
-        self.transactions.edit(transactional_id, |id| {
+        let name = self.transactions.next_stage_name(at);
+        self.transactions.edit_known(transactional_id, |Known { state: id, ended_at }| {
+            *ended_at = name;
             if bump {
                 id.previous = Some(id.producer);
                 id.producer = next;

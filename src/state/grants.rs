@@ -5,8 +5,9 @@
 //! from an earlier term may have. A TV1 transaction has a begin marker that says the same, or else its id is
 //! restartable and has a grant from a TV1 commit.
 //!
-//! An inherited grant is removed only by the end of the transaction, by an InitProducerId that bumps the epoch, or with
-//! its id. Removing it in any other way would let the rest of a lost transaction commit.
+//! The next leader settles an inherited grant from the standbys ([`super::recovery`]). Otherwise it is removed only by
+//! the end of the transaction, by an InitProducerId that bumps the epoch, or with its id. Removing it in any other way
+//! would let the rest of a lost transaction commit.
 
 use super::At;
 use super::transactions::Transactions;
@@ -33,10 +34,10 @@ impl Transactions {
         self.grants.insert(transactional_id.to_owned(), at.term);
     }
 
-    /// Revokes grants of this term. Inherited grants stay.
+    /// Revokes grants of this term, and of the term that is being collected. Other inherited grants stay.
     pub(super) fn apply_revoke_grants(&mut self, at: At, transactional_ids: &[String]) {
         for id in transactional_ids {
-            if self.grant(id) == Some(at.term) {
+            if self.grant(id).is_some_and(|term| self.may_settle(at, term)) {
                 self.grants.remove(id);
             }
         }

@@ -40,6 +40,7 @@ mod produce;
 pub mod producers;
 mod public_ids;
 pub(crate) mod queues;
+mod recovery;
 mod restored;
 pub mod security;
 pub mod snapshot;
@@ -171,6 +172,7 @@ impl Machine {
             Command::TxnAbort(abort) => Outcome::Ended(self.apply_txn_abort(at, abort)),
             Command::TxnStaging { replicated } => done(self.transactions.apply_staging(at, *replicated)),
             Command::RevokeGrants(ids) => done(self.transactions.apply_revoke_grants(at, ids)),
+            Command::TxnRecovered => done(self.transactions.apply_recovered(at)),
             Command::DropStages(stages) => done(self.transactions.apply_drop_stages(stages)),
             Command::HandOver(list) => done(self.transactions.apply_hand_over(at, list, self.feature_level)),
             Command::CreateTopics(topics) => self.apply_create_topics(topics, effects),
@@ -234,7 +236,7 @@ impl Machine {
         if let Some((last_index, last_term)) = self.applied {
             assert!(index > last_index && term >= last_term, "entries are applied in log order, each once");
             if term > last_term {
-                self.transactions.begin_term();
+                self.transactions.begin_term(term);
                 self.groups.begin_term();
                 if term.0 - last_term.0 >= arrivals::RECOVERY_TERM_STEP {
                     let at = At { index, term, now_ms: 0 };

@@ -21,7 +21,7 @@ impl Machine {
             // This frees the id's producer ids, stage, chunks and grant too.
             transactions.forget(&id, &mut self.producers);
         }
-        transactions.handed = Default::default();
+        (transactions.handed, transactions.recovered) = Default::default();
         self.producers.next_producer_id += PRODUCER_ID_STEP;
         // Two restores of one backup must not give out the same ids either.
         self.draw_producer_ids(at);

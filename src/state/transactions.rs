@@ -54,7 +54,7 @@ pub struct LastEnd {
 pub struct OpenBegin {
     /// The marker's log index, which identifies the transaction.
     pub index: LogIndex,
-    /// The term in which it began. In any later term the stage is lost, and the transaction can only abort.
+    /// The term in which it began. In a later term the transaction can only abort, unless a standby had it.
     pub term: Term,
     /// When it began, for DescribeTransactions.
     pub started_ms: i64,
@@ -79,6 +79,15 @@ pub struct TransactionalId {
     pub clean_term: Term,
     /// The time of the id's last entry, for expiry.
     pub last_used_ms: i64,
+}
+
+/// A transactional id with what its released type has no field for.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Known {
+    pub(super) state: TransactionalId,
+    /// The name of its open or next transaction ([`super::recovery`]). State format 15 stores it.
+    #[serde(skip)]
+    pub(super) ended_at: LogIndex,
 }
 
 /// The state of a transactional id, named as in Kafka's `TransactionState`. A transaction ends in one entry, so Kafka's
@@ -131,7 +140,7 @@ pub struct StageChunks {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Transactions {
     #[serde(deserialize_with = "ordered")]
-    pub(super) by_id: imbl::OrdMap<String, Arc<TransactionalId>>,
+    pub(super) by_id: imbl::OrdMap<String, Arc<Known>>,
     /// The transactional id of each producer id, including fenced producer ids that have not expired.
     #[serde(deserialize_with = "ordered")]
     pub(super) by_producer_id: imbl::OrdMap<i64, String>,
@@ -146,6 +155,9 @@ pub struct Transactions {
     /// The term that gave each grant ([`super::grants`]). State format 6 stores them.
     #[serde(skip)]
     pub(super) grants: imbl::OrdMap<String, Term>,
+    /// The term of the last `TxnRecovered` entry ([`super::recovery`]). State format 15 stores it.
+    #[serde(skip)]
+    pub(super) recovered: Option<Term>,
     #[serde(skip)]
     pub(super) epoch_max: EpochMax,
     /// The bytes of the names in `by_id` and `by_producer_id`. A checkpoint leaves out the fields from here on.
@@ -162,7 +174,7 @@ pub struct Transactions {
 impl Transactions {
     /// Returns the replicated state of a transactional id.
     pub fn get(&self, transactional_id: &str) -> Option<&TransactionalId> {
-        self.by_id.get(transactional_id).map(|id| &**id)
+        self.by_id.get(transactional_id).map(|known| &known.state)
     }
 
     /// Returns the transactional id that a producer id belongs or belonged to.
@@ -205,7 +217,7 @@ impl Transactions {
 
     /// Returns all transactional ids, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &TransactionalId)> {
-        self.by_id.iter().map(|(id, state)| (id.as_str(), &**state))
+        self.by_id.iter().map(|(id, known)| (id.as_str(), &known.state))
     }
 
     /// Returns all open chunks with their stage ids.
@@ -231,7 +243,7 @@ impl Transactions {
     /// Derives what a checkpoint leaves out.
     pub(super) fn index(&mut self) {
         self.name_bytes = self.by_id.keys().chain(self.by_producer_id.values()).map(String::len).sum();
-        let mut current: Vec<Age> = self.by_id.values().map(|state| state.age()).collect();
+        let mut current: Vec<Age> = self.by_id.values().map(|known| known.state.age()).collect();
         current.sort_unstable_by_key(|age| age.producer_id);
         let is_earlier = |id: &i64| current.binary_search_by_key(id, |age| age.producer_id).is_err();
         let earlier = self.by_producer_id.iter().filter(|(id, _)| is_earlier(id));
@@ -260,7 +272,8 @@ impl Transactions {
 
     /// Removes a transactional id with its producer ids.
     pub(super) fn forget(&mut self, transactional_id: &str, producers: &mut Producers) {
-        let Some((name, state)) = self.by_id.remove_with_key(transactional_id) else { return };
+        let Some((name, known)) = self.by_id.remove_with_key(transactional_id) else { return };
+        let state = &known.state;
         self.name_bytes -= name.len();
         self.by_age.replace(Some(state.age()), None);
         let earlier = self.earlier.range((name, i64::MIN)..).take_while(|(owner, _)| owner == transactional_id);
@@ -286,7 +299,7 @@ impl Transactions {
         producers: &mut Producers,
     ) -> Result<ProducerIdAndEpoch, Refusal> {
         let Some(transactional_id) = &init.transactional_id else { return Ok(producers.fresh()) };
-        let known = self.by_id.get(transactional_id).map(|known| (known.producer, known.previous));
+        let known = self.get(transactional_id).map(|known| (known.producer, known.previous));
         let (producer, previous) = match (known, init.given) {
             // The id is new or expired. As in Kafka, the producer id that the client sent is ignored.
             (None, _) => (producers.fresh(), None),
@@ -309,11 +322,12 @@ impl Transactions {
             clean_term: at.term,
             last_used_ms: at.now_ms,
         };
-        let (age, old) = (state.age(), self.by_id.insert(transactional_id.clone(), Arc::new(state)));
+        let (age, ended_at) = (state.age(), self.next_stage_name(at));
+        let old = self.by_id.insert(transactional_id.clone(), Arc::new(Known { state, ended_at }));
         if old.is_none() {
             self.name_bytes += transactional_id.len();
         }
-        self.follow(transactional_id, old.map(|old| old.age()), age);
+        self.follow(transactional_id, old.map(|old| old.state.age()), age);
         self.grants.remove(transactional_id);
         self.free_stage_of(transactional_id);
         Ok(producer)
@@ -344,10 +358,14 @@ impl Transactions {
     }
 
     pub(super) fn edit(&mut self, transactional_id: &str, change: impl FnOnce(&mut TransactionalId)) {
-        let state = self.by_id.get_mut(transactional_id).expect("the caller found the id");
-        let old = state.age();
-        change(Arc::make_mut(state));
-        let new = state.age();
+        self.edit_known(transactional_id, |known| change(&mut known.state));
+    }
+
+    pub(super) fn edit_known(&mut self, transactional_id: &str, change: impl FnOnce(&mut Known)) {
+        let known = self.by_id.get_mut(transactional_id).expect("the caller found the id");
+        let old = known.state.age();
+        change(Arc::make_mut(known));
+        let new = known.state.age();
         self.follow(transactional_id, Some(old), new);
     }
 
@@ -411,8 +429,9 @@ impl Transactions {
     }
 
     /// Frees the data that only the previous term's leader could commit.
-    pub(super) fn begin_term(&mut self) {
+    pub(super) fn begin_term(&mut self, term: Term) {
         self.chunks.clear();
+        self.drop_unfinished_moves(term);
         self.stages.begin_term();
     }
 

@@ -71,8 +71,8 @@ pub struct Settings {
     /// POLICY_VIOLATION, and its transaction is aborted.
     pub txn_principal_bytes_max: Option<i64>,
     /// `katomic.txn.staging`: where open transactions are kept. `auto`: short ones of busy producers in the leader's
-    /// memory, all others in the log. `replicated`: all in the log, so a crash aborts none. `memory`: all in memory
-    /// while they fit, so a crash aborts all.
+    /// memory and its standby, all others in the log. `replicated`: all in the log, so even a power cut aborts none.
+    /// `memory`: all in memory while they fit, without a standby, so a crash of the leader aborts all.
     pub txn_staging: &'static str,
     /// `katomic.txn.logged.id.prefixes`: comma-separated prefixes of transactional ids whose open transactions are
     /// always kept in the Raft log.
@@ -120,7 +120,7 @@ pub struct Settings {
     /// outcome. The default is below the clients' request timeout of 30 s.
     pub proposal_timeout_ms: i64,
     /// `katomic.transfer.drain.ms`: time limit for moving in-memory transactions to the Raft log before a planned stop
-    /// or leadership transfer. The remaining ones are aborted.
+    /// or leadership transfer. Without a standby, the remaining ones are aborted.
     pub transfer_drain_ms: i64,
     /// `katomic.slow.request.ms`: requests slower than this are logged, at most one a second; 0 turns that off. Fetch,
     /// JoinGroup and SyncGroup are exempt, because they wait on purpose.
@@ -247,7 +247,7 @@ impl Settings {
             threads_realtime: false,
             proxy: false,
             fetch_lockstep: true,
-            feature_level_max: 4,
+            feature_level_max: 5,
             produce_validation: PRODUCE_VALIDATIONS[0],
             scrub_bytes_per_second: 8 * MIB,
             raft_heartbeat_interval_ms: 80,

@@ -85,7 +85,9 @@ impl AbortCause {
     /// Returns advice for operators on how to prevent it.
     pub(crate) fn remedy(self) -> &'static str {
         match self {
-            Self::LeaderLost => "run the transaction again, or list its id in katomic.txn.logged.id.prefixes",
+            Self::LeaderLost => {
+                "run the transaction again; to outlast any crash, list its id in katomic.txn.logged.id.prefixes"
+            }
             Self::Inherited => "run the transaction again; the earlier leader crashed, or its log names the cause",
             Self::TimedOut => "commit sooner, or raise the producer's transaction.timeout.ms",
             Self::Overlap | Self::Hole => "abort after a failed send, and use one producer for each transactional id",

@@ -24,11 +24,8 @@ impl TransactionHandler<'_> {
         if let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Applied(index);
             stage.active_ms = cx.now.mono_ms;
-            for (token, response) in std::mem::take(&mut stage.acks) {
-                stage.acknowledged = true;
-                cx.reply(token, response);
-            }
         }
+        self.stage_handler().advance_acks(cx, id);
         self.promote_if_large(cx, id);
         self.run_queue(cx, id);
     }
@@ -38,10 +35,9 @@ impl TransactionHandler<'_> {
     pub fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
         if let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Absent;
-            for (token, _) in std::mem::take(&mut stage.acks) {
-                cx.reply(token, Response::Refused(refusal));
-            }
-            if stage.acknowledged {
+            stage.acks.drain(..).for_each(|ack| cx.reply(ack.token, Response::Refused(refusal)));
+            // A stage with steps was aborted meanwhile, and the log gets that abort.
+            if stage.acknowledged || stage.steps.is_some() {
                 self.stage_handler().abort_stage(cx, id, AbortCause::EntryLost);
             } else {
                 let aborted = stage.aborted;
@@ -58,9 +54,7 @@ impl Transactions {
     pub fn begin_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) {
         if let Some(stage) = self.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Unknown(ticket);
-            for (token, _) in std::mem::take(&mut stage.acks) {
-                cx.reply(token, Response::Refused(Refusal::FateUnknown));
-            }
+            stage.acks.drain(..).for_each(|ack| cx.reply(ack.token, Response::Refused(Refusal::FateUnknown)));
         }
         self.refuse_queue(cx, id, Refusal::FateUnknown);
     }

@@ -13,6 +13,8 @@ pub(crate) enum LoggedReason {
     Client,
     /// `transaction.timeout.ms` is over a minute.
     Timeout,
+    /// Too few voters hold the standby, or the cluster cannot have one.
+    NoStandby,
     SendOrder,
     /// The transaction exceeded one entry.
     Large,
@@ -24,8 +26,18 @@ pub(crate) enum LoggedReason {
 
 impl LoggedReason {
     /// The names in metrics and in `txn describe`, in the order of the variants.
-    pub const NAMES: [&str; 9] =
-        ["staging", "id_prefix", "framework", "client", "timeout", "send_order", "large", "slow", "not_busy"];
+    pub const NAMES: [&str; 10] = [
+        "staging",
+        "id_prefix",
+        "framework",
+        "client",
+        "timeout",
+        "no_standby",
+        "send_order",
+        "large",
+        "slow",
+        "not_busy",
+    ];
 
     pub fn name(self) -> &'static str {
         Self::NAMES[self as usize]

@@ -26,6 +26,7 @@ mod send_order;
 pub(super) mod stage;
 mod staged_offsets;
 pub(super) mod stages;
+pub(super) mod standby;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,6 +43,8 @@ use placement::{Activity, Placement, StagingStats};
 use principals::PrincipalBytes;
 use stage::steps::Steps;
 use stage::{Begin, Stage, Usage};
+use standby::Stream;
+use standby::protection::Protection;
 
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
@@ -150,6 +153,9 @@ pub(super) struct Transactions {
     last_number: u64,
     placement: Placement,
     handover: HandoverState,
+    /// Present once this term has a standby.
+    stream: Option<Stream>,
+    protection: Protection,
     /// The ids whose next commit gets the abortable error.
     rehearsals: BTreeSet<Arc<str>>,
     pub staging: StagingSettings,
@@ -179,6 +185,7 @@ impl Transactions {
     pub fn forget_if_idle(&mut self, id: &str) {
         self.rehearsals.remove(id);
         if !self.is_in_use(id) && self.by_id.get(id).is_some_and(|transaction| transaction.queue.is_empty()) {
+            self.drop_from_standby(id);
             self.by_id.remove(id);
             self.staged.remove(id);
         }

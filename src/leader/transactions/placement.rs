@@ -5,8 +5,8 @@
 //! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
 //! because each of its in-memory transactions writes a begin marker, unless its id is restartable (`restartable.rs`).
 //!
-//! A grant is revoked by InitProducerId, by a promotion, when its id is idle or becomes one that is always logged, and
-//! before a planned stop.
+//! A grant is revoked by InitProducerId, by a promotion, when its id is idle or becomes one that is always logged,
+//! before a planned stop, and when the standby is incomplete (`standby/protection.rs`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -198,12 +198,12 @@ impl StageHandler<'_> {
         activity.is_busy(now_ms)
     }
 
-    /// Revokes the grants of idle and listed ids, or of all ids before a planned stop.
+    /// Revokes the grants of idle and listed ids, or of all ids before a planned stop and without a standby.
     ///
     /// An id with a stage keeps its grant, because the stage or its abort may exist only in memory. Once the revocation
     /// is proposed, the id's transactions are logged, so nothing is acknowledged from memory without a grant.
     pub(super) fn revoke_grants(&mut self, cx: &mut EventContext<'_>) {
-        let (now_ms, draining) = (cx.now.mono_ms, self.transactions.is_draining());
+        let (now_ms, draining) = (cx.now.mono_ms, self.transactions.is_draining() || self.transactions.lacks_standby());
         let (mut ids, mut bytes) = (Vec::new(), 0);
         let mut granted = std::mem::take(&mut self.transactions.placement.granted);
         granted.retain(|id| {
@@ -250,7 +250,7 @@ impl Transactions {
     pub(super) fn opens_in_memory(&self, cx: &EventContext<'_>, id: &str, tv1: bool) -> bool {
         let transactions = cx.machine.transactions();
         match self.mode(cx.machine) {
-            _ if self.is_draining() || self.is_listed(id) => false,
+            _ if self.is_draining() || self.lacks_standby() || self.is_listed(id) => false,
             Mode::Replicated => false,
             Mode::Memory => !transactions.staging_is_replicated(),
             Mode::Auto => {
@@ -277,6 +277,7 @@ impl Transactions {
             _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
                 LoggedReason::Timeout
             }
+            _ if self.lacks_standby() => LoggedReason::NoStandby,
             _ => return None,
         })
     }

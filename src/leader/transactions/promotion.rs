@@ -1,9 +1,9 @@
 //! Promotion: moves an open transaction from the leader's memory to the Raft log.
 //!
 //! It happens when the transaction outgrows one entry, when the memory budget is full, before a batch in send order,
-//! and before a planned stop. Under `auto` it also happens when the client falls silent or the transaction stays open
-//! for long. The stage's content becomes its first steps ([`super::replicated`]), and later acknowledgements wait until
-//! those are applied.
+//! and before a planned stop. Under `auto` it also happens when the client falls silent, the transaction stays open
+//! for long, or the standby is full or incomplete. The stage's content becomes its first steps
+//! ([`super::replicated`]), and later acknowledgements wait until those are applied.
 
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ impl StageHandler<'_> {
     }
 
     /// Starts the promotion. Returns false if the stage is not in memory, or an entry of its id is in flight.
-    fn promote(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
+    pub(super) fn promote(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
         let has_begun = self.transactions.begin_promotion(id);
         if has_begun {
             self.write_step(cx, id);

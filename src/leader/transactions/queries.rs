@@ -31,7 +31,13 @@ impl Transactions {
     /// Returns when the next timeout, promotion, sweep of grants or drain is due (monotonic ms).
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let timeout_ms = self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
-        earliest([timeout_ms, self.next_promotion_ms(), self.placement.sweep_ms, self.drain_ms()])
+        earliest([
+            timeout_ms,
+            self.next_promotion_ms(),
+            self.placement.sweep_ms,
+            self.drain_ms(),
+            self.protection.drain_ms,
+        ])
     }
 
     /// Returns whether the id has a live stage, or an EndTxn or InitProducerId in flight.

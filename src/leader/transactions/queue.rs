@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::handover::HandoverState;
-use super::stage::Begin;
 use super::stage::steps::Steps;
+use super::stage::{Begin, Stage};
 use super::stages::StageHandler;
 use super::{Queued, Transactions};
 use crate::config::limits;
@@ -150,7 +150,7 @@ impl TransactionHandler<'_> {
 }
 
 impl Transactions {
-    /// Returns whether a request must wait for a proposal in flight.
+    /// Returns whether a request must wait for a proposal in flight, or for the standby.
     fn must_wait(&self, machine: &Machine, id: &str, request: &Request) -> bool {
         let Some(transaction) = self.by_id.get(id) else { return false };
         let stage = transaction.stage.as_deref();
@@ -158,7 +158,9 @@ impl Transactions {
         transaction.pending_end.is_some()
             || match request {
                 Request::EndTxn(_) | Request::InitProducerId(_) => {
-                    is_beginning || stage.and_then(|stage| stage.steps.as_ref()).is_some_and(Steps::is_writing)
+                    let is_writing =
+                        |stage: &Stage| !stage.acks.is_empty() || stage.steps.as_ref().is_some_and(Steps::is_writing);
+                    is_beginning || stage.is_some_and(is_writing)
                 }
                 // The promotion must know whether there is a begin marker.
                 Request::Produce(produce) => is_beginning && self.appends(machine, id, produce),

@@ -1,4 +1,4 @@
-//! `katomic txn abort --next-commit`: gives an id's next commit the abortable error, as a crash of the leader would.
+//! `katomic txn abort --next-commit`: gives an id's next commit the abortable error, as a power cut can.
 //!
 //! The order is kept only in this leader's memory. It outlasts aborts and InitProducerId, and fences no producer.
 

@@ -200,6 +200,9 @@ impl StageHandler<'_> {
         }
         steps.note_applied(index);
         let (lost, abort_is_logged) = (steps.lost, !live && !steps.owes_abort());
+        if stage.streamed.is_some() && stage.is_logged() {
+            self.transactions.drop_from_standby(id);
+        }
         self.stats.raft_entries += 1;
         if let Some(refusal) = lost {
             return self.reset_to_log(cx, id, refusal);

@@ -2,7 +2,8 @@
 //!
 //! Each commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
 //! from the commit of a lost transaction. So a TV1 grant of an earlier term fences its epoch, and the application
-//! makes a new producer. The grant alone decides that, whatever the new leader's settings are.
+//! makes a new producer. The grant alone decides that, whatever the new leader's settings are. A leader that recovers
+//! the standby removes the grant before it serves, and so fences nobody.
 
 use std::sync::Arc;
 

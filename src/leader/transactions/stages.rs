@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Transactions;
 use super::aborts::AbortCause;
-use super::stage::{Begin, Stage};
+use super::stage::{Begin, Stage, UNSENT, WaitingAck};
 use crate::config::limits;
 use crate::leader::produce::sequences::Admission;
 use crate::leader::proposals::Proposals;
@@ -22,16 +22,18 @@ pub(in crate::leader) struct StageHandler<'a> {
 }
 
 impl StageHandler<'_> {
-    /// Acknowledges a staged request: at once, when the begin marker is applied, or when the log has what it staged.
+    /// Acknowledges a staged request once the log has what it staged. In memory, that needs only the begin marker and
+    /// the standby, if the stage has them.
     pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut());
         match stage {
             Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
-            Some(stage) if matches!(stage.begin, Begin::Proposed(_)) => {
+            Some(stage) if stage.streamed.is_some() || matches!(stage.begin, Begin::Proposed(_)) => {
                 if stage.acks.len() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
                     return cx.reply(token, Response::Refused(Refusal::Overloaded));
                 }
-                stage.acks.push((token, response));
+                stage.acks.push_back(WaitingAck { number: UNSENT, token, response });
+                self.advance_acks(cx, id);
             }
             Some(stage) => {
                 (stage.acknowledged, stage.active_ms) = (true, cx.now.mono_ms);
@@ -47,6 +49,7 @@ impl StageHandler<'_> {
             self.transactions.unlist(id);
         }
         self.transactions.free_aborted_offsets(id);
+        self.transactions.drop_from_standby(id);
         let stage = self.transactions.by_id.get_mut(id)?.stage.take()?;
         self.transactions.staged.remove(id);
         self.admission.ended(stage.producer.producer_id);
@@ -82,6 +85,9 @@ impl StageHandler<'_> {
     pub fn run_timers(&mut self, cx: &mut EventContext<'_>) {
         self.abort_expired(cx);
         self.promote_silent(cx);
+        if self.transactions.protection.drain_ms.is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
+            self.leave_memory(cx);
+        }
         if self.transactions.drain_ms().is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
             self.drain(cx);
         } else if self.transactions.placement.sweep_ms.is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {

@@ -201,11 +201,11 @@ impl TransactionHandler<'_> {
         cx.reply(token, Response::Done);
     }
 
-    /// Answers a request that staged nothing but may have opened its transaction. For a logged transaction, the
-    /// response waits until the log shows it as open.
+    /// Answers a request that staged nothing but may have opened its transaction. The response waits until the log
+    /// or the standby shows it as open.
     fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
-        if stage.is_some_and(|stage| stage.steps.is_some()) {
+        if stage.is_some_and(|stage| stage.steps.is_some() || stage.streamed.is_some()) {
             self.stage_handler().acknowledge(cx, id, token, response);
         } else {
             cx.reply(token, response);
@@ -317,6 +317,8 @@ impl TransactionHandler<'_> {
                 self.transactions.aborts.report(id, AbortCause::LeaderLost);
             } else if txn_caller.appends || !self.transactions.opens_in_memory(cx, id, txn_caller.tv1) {
                 stage.steps = Some(Steps::default());
+            } else if self.transactions.stream.is_some() {
+                stage.streamed = Some(Box::default());
             }
             let promotion_ms = self.transactions.promotion_ms(&stage).filter(|_| !lost);
             self.transactions.entry(id).stage = Some(Box::new(stage));

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::cluster::users::{Change, change_at};
 use super::peers::{relay, seen_by_leader};
-use super::{Log, Member, Relayed};
+use super::{Log, Member, Relayed, StandbyStatus};
 use crate::leader::LeaderSettings;
 use crate::leader::queues::Queues;
 use crate::leader::request::Caller;
@@ -35,6 +35,11 @@ impl Log {
     /// newest state. Used for responses that must be current, such as ListOffsets.
     pub fn leased(&self) -> Option<Term> {
         self.node.sequencer.leased()
+    }
+
+    /// Returns whether a crash of this node would abort transactions, and what it has recovered as a new leader.
+    pub(crate) fn standby_status(&self) -> StandbyStatus {
+        self.node.sequencer.standby_status()
     }
 
     /// Reads what the leader knows of share groups, with the same care as [`Log::read`].

@@ -61,6 +61,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.from
     }
 
+    /// Returns how much of the next frame has arrived.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Reads the next frame. Returns None if the stream ends between frames.
     ///
     /// # Errors

@@ -96,6 +96,11 @@ impl Link {
         Ok(frame)
     }
 
+    /// Returns how much of the next frame has arrived.
+    pub(super) fn buffered_bytes(&self) -> usize {
+        self.reader.buffered_bytes()
+    }
+
     /// Sends a frame and waits for its response. Skips the responses to cancelled calls.
     pub(super) async fn exchange(&mut self, kind: u8, pieces: &[Bytes], within: Duration) -> io::Result<Frame> {
         let id = self.send(kind, pieces).await?;

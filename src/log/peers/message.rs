@@ -45,6 +45,16 @@ pub const ASK: u8 = 6;
 pub const ANSWER: u8 = 7;
 /// The principal and the host of the client whose requests follow.
 pub(crate) const RELAY: u8 = 8;
+/// A whole standby: the start of its stream, or the answer to a collection.
+pub(crate) const STANDBY_COPY: u8 = 9;
+/// The next messages of a standby's stream.
+pub(crate) const STANDBY_CHANGES: u8 = 10;
+/// The number of the last message that a follower holds.
+pub(crate) const STANDBY_HELD: u8 = 11;
+/// Asks for the standby of a term.
+pub(crate) const STANDBY_COLLECT: u8 = 12;
+/// The node has no standby of that term.
+pub(crate) const STANDBY_NONE: u8 = 13;
 
 /// The purpose of a connection. Each class has its own connection, so a large transfer cannot delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +65,7 @@ pub enum Class {
     Heartbeat,
     /// Votes, transfers of leadership, bootstrap.
     Control,
-    /// Checkpoints and segments.
+    /// Checkpoints and segments, or the standby of open transactions.
     Bulk,
     /// The Kafka requests of one client. Only nodes with security settings open it.
     Relay,

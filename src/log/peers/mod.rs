@@ -28,6 +28,7 @@ pub mod payloads;
 pub(crate) mod relay;
 pub(super) mod repair;
 pub mod server;
+pub(super) mod standby;
 pub(crate) mod store_report;
 pub mod throttle;
 

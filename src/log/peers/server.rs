@@ -107,7 +107,7 @@ async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &A
         (Class::Append, None) => Ok(()),
         (Class::Heartbeat, _) => heartbeats(reader, writer, peers).await,
         (Class::Relay, _) => super::relay::accept(reader, writer, peers).await,
-        (Class::Control | Class::Bulk, _) => calls(reader, writer, peers, &mut None).await,
+        (Class::Control | Class::Bulk, _) => calls((reader, writer), hello.class, peers, &mut None).await,
     }
 }
 
@@ -123,7 +123,7 @@ fn log_refusal(peers: &Peers, from: u64, why: &str) {
 /// Responds to one leader's heartbeats, and records when its connection closes.
 async fn heartbeats(reader: FrameReader<ReadHalf>, writer: WriteHalf, peers: &Arc<Peers>) -> io::Result<()> {
     let mut led = None;
-    let ended = calls(reader, writer, peers, &mut led).await;
+    let ended = calls((reader, writer), Class::Heartbeat, peers, &mut led).await;
     if let Some(term) = led {
         peers.note_gone(term);
     }
@@ -280,8 +280,8 @@ fn append_of(frame: Frame, peers: &Peers, beat: bool) -> io::Result<AppendEntrie
 
 /// Handles frames one at a time. Sets `led` to the term of the last append's sender.
 async fn calls(
-    mut reader: FrameReader<ReadHalf>,
-    mut writer: WriteHalf,
+    (mut reader, mut writer): (FrameReader<ReadHalf>, WriteHalf),
+    class: Class,
     peers: &Arc<Peers>,
     led: &mut Option<Term>,
 ) -> io::Result<()> {
@@ -300,6 +300,9 @@ async fn calls(
                 let (ask, attached) = message::decode(frame.body).map_err(io::Error::other)?;
                 let (answer, attached) = answer(peers, ask, attached).await;
                 (message::ANSWER, message::encode(&answer, attached))
+            }
+            message::STANDBY_COPY | message::STANDBY_COLLECT if class == Class::Bulk => {
+                return super::standby::serve::serve(frame, (reader, writer), peers).await;
             }
             other => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of kind {other}"))),
         };

@@ -7,11 +7,11 @@ use super::Sequencer;
 use crate::config::limits::{ABORTED_ROWS_MAX, CROWDED_ABORTED_ROWS};
 use crate::config::log_throttle::LogThrottle;
 use crate::leader::request::Request;
-use crate::leader::{AbortCause, Leader, LoggedReason};
+use crate::leader::{AbortCause, Leader, LoggedReason, StagingStats};
 use crate::state::Machine;
 use crate::types::Refusal;
 
-/// Lines within one window. A crash aborts one transaction of each busy producer at once, and each should be named.
+/// Lines within one window. Two crashes can abort one transaction of each busy producer at once, and each should be named.
 const LINES_PER_WINDOW: u32 = 200;
 const WINDOW_MS: u64 = 10_000;
 
@@ -95,9 +95,14 @@ impl Sequencer {
         }
     }
 
+    pub(in crate::log) fn staging_stats(&self) -> StagingStats {
+        self.state.lock().leader.staging_stats()
+    }
+
     /// Publishes the counts of logged, promoted and aborted transactions, and of the receipts of atomic writes.
     pub(in crate::log) fn publish_staging_metrics(&self) {
-        let stats = self.state.lock().leader.staging_stats();
+        self.publish_standby_metrics();
+        let stats = self.staging_stats();
         counter!("katomic_txn_logged_commits_total").absolute(stats.logged_commits);
         for (reason, count) in LoggedReason::NAMES.into_iter().zip(stats.logged_reasons) {
             counter!("katomic_txn_logged_reasons_total", "reason" => reason).absolute(count);
@@ -118,6 +123,7 @@ impl Sequencer {
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
+    super::standby::describe_metrics();
     describe_gauge!("katomic_atomic_receipts", "Stored receipts of atomic writes that had an idempotency key");
     describe_gauge!("katomic_atomic_receipt_bytes", Unit::Bytes, "Memory of the receipts of atomic writes");
     describe_counter!(

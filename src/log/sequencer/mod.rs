@@ -23,6 +23,7 @@ use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::longest_step::LongestStep;
 use super::raft::types::TypeConfig;
+use super::standby::Standbys;
 use crate::leader::request::{Response, Token};
 use crate::leader::{Action, Leader, Ticket};
 use crate::state::Machine;
@@ -44,8 +45,10 @@ mod handover;
 pub mod in_flight;
 mod pieces;
 mod queries;
+pub(super) mod recovery;
 mod replies;
 mod requests;
+mod standby;
 pub mod state_machine;
 pub(super) mod write;
 
@@ -55,6 +58,7 @@ pub(crate) use admission::WriterLoad;
 use deadlines::Deadlines;
 pub(crate) use disk_space::DiskStatus;
 use replies::{HeldResponse, Waiting};
+pub(crate) use standby::StandbyStatus;
 
 /// A running Raft node.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
@@ -100,6 +104,7 @@ pub struct Sequencer {
     /// A copy of [`Admission::read_ahead_bytes`], which connections read without the mutex.
     read_ahead_bytes: AtomicU64,
     pub(super) longest_event: LongestStep,
+    pub(super) standbys: Standbys,
 }
 
 struct State {
@@ -146,6 +151,8 @@ struct State {
     parked: Vec<Waiting>,
     stopping: bool,
     raise: features::Raise,
+    recovery: recovery::Recovery,
+    streaming: standby::Streaming,
     followed: Option<cluster_settings::Followed>,
 }
 
@@ -186,9 +193,12 @@ impl Sequencer {
             parked: Vec::new(),
             stopping: false,
             raise: features::Raise::default(),
+            recovery: recovery::Recovery::default(),
+            streaming: standby::Streaming::default(),
             followed: None,
         };
         Arc::new(Self {
+            standbys: Standbys::new(lease.me()),
             replica,
             state: Mutex::new(state),
             completions: Arc::default(),
@@ -252,6 +262,7 @@ impl Sequencer {
 
     /// Records the term in which Raft reports this node as the leader, and the voter sets.
     pub fn leadership(self: &Arc<Self>, leading: Option<Term>, voters: Vec<BTreeSet<u64>>) {
+        self.standbys.set_voters(voters.clone());
         self.lease.set_voters(voters);
         if let Some(term) = leading {
             self.lease.lead(term);
@@ -282,6 +293,7 @@ impl Sequencer {
         let actions = decide(&mut state.leader, &machine, now);
         self.execute(state, &machine, now, actions);
         (state.handling, state.pass) = Default::default();
+        self.stream_changes(state, &machine, now);
         drop(machine);
         self.send_group_if_due(state);
         self.release(state, now);
@@ -319,7 +331,7 @@ impl Sequencer {
         if state.stopping || machine.applied().is_none_or(|(_, term)| term != leading) {
             return;
         }
-        if self.awaits_feature_check(state, machine, leading) {
+        if self.awaits_feature_check(state, machine, leading) || self.awaits_recovery(state, machine, leading) {
             return;
         }
         // The timers of the groups that the leader loads depend on the cluster's settings.
@@ -329,7 +341,9 @@ impl Sequencer {
         (state.began, state.lost, state.handing_over) = (Sent::now(), false, false);
         self.publish_serving(state);
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
-        let actions = state.leader.start_term(machine, leading, now, newest);
+        let mut actions = state.leader.start_term(machine, leading, now, newest);
+        let cover = self.cover(state, machine.feature_level(), leading);
+        actions.extend(state.leader.follow_cover(machine, now, cover));
         self.execute(state, machine, now, actions);
     }
 

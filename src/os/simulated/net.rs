@@ -26,7 +26,15 @@ pub trait Links {
     }
     /// Returns whether nothing gets from one host to another now.
     fn is_held(&self, from: usize, to: usize) -> bool;
+    /// Returns whether what a host sends on a connection that it has opened is held. `number` counts the connections
+    /// of the network, and `opening` is the start of what was sent.
+    fn is_connection_held(&self, _hosts: (usize, usize), _number: usize, _opening: &[u8]) -> bool {
+        false
+    }
 }
+
+/// How much of a connection's data the simulator can see.
+const OPENING_BYTES: usize = 128;
 
 #[derive(Debug)]
 enum Segment {
@@ -41,6 +49,9 @@ enum Segment {
 #[derive(Debug, Default)]
 struct End {
     host: usize,
+    number: usize,
+    /// The first bytes that it has written.
+    opening: Vec<u8>,
     /// Segments on their way to the other end. The time of arrival is None until the network has seen them.
     sent: VecDeque<(Option<u64>, Segment)>,
     received: BytesMut,
@@ -69,6 +80,7 @@ struct State {
     addresses: Vec<String>,
     listeners: Vec<Option<UnboundedSender<TcpStream>>>,
     connections: Vec<Connection>,
+    opened: usize,
 }
 
 /// The hosts and their connections. Clones are the same network.
@@ -79,7 +91,7 @@ impl Network {
     /// Creates a network with one host for each address. Hosts are numbered in that order.
     pub fn new(addresses: Vec<String>) -> Self {
         let listeners = vec![None; addresses.len()];
-        Self(Rc::new(RefCell::new(State { addresses, listeners, connections: Vec::new() })))
+        Self(Rc::new(RefCell::new(State { addresses, listeners, connections: Vec::new(), opened: 0 })))
     }
 
     /// Delivers every segment that is due in the millisecond from `now_us`.
@@ -93,8 +105,9 @@ impl Network {
                     let bytes = if let Segment::Data(data) = segment { data.len() } else { 0 };
                     *due_us = Some(links.sent_us(now_us, hosts, bytes) + links.delay_us(hosts.0, hosts.1));
                 }
+                let is_held = from == 0 && links.is_connection_held(hosts, ends[0].number, &ends[0].opening);
                 let is_due = |(due_us, _): &mut (Option<u64>, Segment)| {
-                    *due_us <= Some(now_us + 1_000) && !links.is_held(hosts.0, hosts.1)
+                    *due_us <= Some(now_us + 1_000) && !is_held && !links.is_held(hosts.0, hosts.1)
                 };
                 while let Some((_, segment)) = ends[from].sent.pop_front_if(is_due) {
                     let listener = listeners[hosts.1].as_ref().filter(|listener| !listener.is_closed());
@@ -104,6 +117,11 @@ impl Network {
             }
             Arc::strong_count(connection) > 1 || ends.iter().any(|end| !end.sent.is_empty())
         });
+    }
+
+    /// Returns the number of the next connection.
+    pub fn opened(&self) -> usize {
+        self.0.borrow().opened
     }
 
     /// Resets every connection of a host, as a firewall that lost its state does.
@@ -199,7 +217,9 @@ impl TcpStream {
         let context = super::current();
         let mut network = context.network.0.borrow_mut();
         let to = network.addresses.iter().position(|known| known == address).ok_or(ErrorKind::HostUnreachable)?;
-        let connection = Arc::new(Mutex::new([context.host, to].map(|host| End { host, ..End::default() })));
+        let number = network.opened;
+        network.opened += 1;
+        let connection = Arc::new(Mutex::new([context.host, to].map(|host| End { host, number, ..End::default() })));
         connection.lock()[0].send(Segment::Syn);
         network.connections.push(connection.clone());
         Ok(Self::new(&connection, 0))
@@ -256,6 +276,7 @@ impl AsyncWrite for OwnedWriteHalf {
         if end.is_reset {
             return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
         }
+        end.opening.extend(bytes.iter().take(OPENING_BYTES - end.opening.len()));
         match end.sent.back_mut() {
             Some((None, Segment::Data(unsent))) => unsent.extend_from_slice(bytes),
             _ => end.send(Segment::Data(bytes.to_vec())),

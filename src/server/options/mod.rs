@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use super::CLOSE_WITHIN;
 use crate::api::{Api, ApiSettings};
-use crate::config::Config;
 use crate::config::settings::{Settings, bytes};
+use crate::config::{Config, Mode};
+use crate::leader::StagingSettings;
 use crate::log::{Log, LogOptions, Member};
 use crate::net::NetSettings;
 use crate::read::Reader;
@@ -43,7 +44,7 @@ pub(super) fn log_options(config: &Config, data_dir: PathBuf, me: Member) -> Log
         checkpoint_every: Duration::from_millis(settings.checkpoint_interval_ms.unsigned_abs()),
         runs_first: settings.threads_realtime,
         feature_level_max: settings.feature_level_max().into(),
-        staging: settings.into(),
+        staging: StagingSettings { logs_when_alone: config.mode == Mode::Production, ..settings.into() },
         raft_timing: crate::log::RaftTiming {
             heartbeat_interval: Duration::from_millis(settings.raft_heartbeat_interval_ms.unsigned_abs()),
             election_timeout: Duration::from_millis(settings.raft_election_timeout_ms.unsigned_abs()),

@@ -11,6 +11,7 @@ mod groups;
 mod latency;
 mod outbox;
 mod requests;
+mod standby;
 mod terms;
 
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use katomic::leader::request::{
     Acked, AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, MemberRef, OffsetCommit, OffsetFetch, Produce,
     Request, Response, TxnOffsetCommit,
 };
+use katomic::log::LogOptions;
 use katomic::state::Machine;
 use katomic::state::command::{NewTopic, OffsetWrite};
 use katomic::types::{Offset, ProducerIdAndEpoch, Refusal, TopicId, TopicPartition};
@@ -67,11 +69,22 @@ impl Stage {
     }
 
     fn build(settings: LeaderSettings, staging: [Staging; NODES], kept_ms: Option<i64>) -> Self {
+        Self::build_with(settings, &staging, kept_ms, |_| ())
+    }
+
+    /// The same with any number of nodes, whose first processes have other options.
+    fn build_with(
+        settings: LeaderSettings,
+        staging: &[Staging],
+        kept_ms: Option<i64>,
+        change: impl Fn(&mut LogOptions),
+    ) -> Self {
         let (mutant, staging) = (Mutant::None, staging.to_vec());
         let (rough, has_store, upgraded_ms, proposal_timeout_ms) = (false, false, 0, 1_500);
         let setup =
             Setup { seed: 1, mutant, rough, settings, staging, upgraded_ms, proposal_timeout_ms, has_store, kept_ms };
-        let mut stage = Self { world: World::new(setup) };
+        let mut stage = Self { world: World::stopped(setup) };
+        stage.world.nodes().for_each(|node| stage.world.start_with(node, &change));
         stage.elect(0);
         // The feature level is raised, and the leader declares how it stages.
         stage.world.run_ms(2_000);
@@ -83,7 +96,7 @@ impl Stage {
 
     /// Lets only `node` stand for election, and waits until it leads. The old leader must be out of the way.
     fn elect(&mut self, node: NodeId) {
-        (0..NODES).for_each(|other| self.world.places[other].may_stand = other == node);
+        self.world.nodes().for_each(|other| self.world.places[other].may_stand = other == node);
         let served = self.world.run_until(10_000, |world| world.serving().is_some_and(|(_, serving)| serving == node));
         assert!(served, "node {node} is not elected: {}", self.world.describe());
     }

@@ -137,6 +137,7 @@ impl World {
 
     /// Ends a node's process at once. Its writes stay in the page cache, and its connections are closed.
     pub fn kill(&mut self, node: NodeId) {
+        self.oracle.counts.recovered += self.with(node, simulation::standby).map_or(0, |it| it.recovered);
         if self.places[node].node.take().is_none() {
             return;
         }

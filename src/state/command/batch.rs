@@ -104,6 +104,7 @@ macro_rules! without_batches {
             | Command::RaiseTieredOffsets(_)
             | Command::ExpireReceipts(_)
             | Command::AwaitTopics(..)
+            | Command::TxnRecovered
             | Command::LinkUpdate(..)
             | Command::Group(_)
     };

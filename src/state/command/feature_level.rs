@@ -43,8 +43,10 @@ impl FeatureLevel {
     pub(crate) const OFFSETS_TOPIC: Self = Self(4);
     /// Followers serve consumers without a rack.
     pub(crate) const SPREAD: Self = Self(4);
+    /// The standby, from which a new leader recovers in-memory transactions.
+    pub(crate) const STANDBY: Self = Self(5);
     /// The highest level that this build reads.
-    pub const LATEST: Self = Self::EARLY_QUEUES;
+    pub const LATEST: Self = Self::STANDBY;
 }
 
 impl From<u16> for FeatureLevel {
@@ -106,6 +108,7 @@ impl Command {
             Command::Link(_) => FeatureLevel::LINK,
             Command::LinkUpdate(..) => FeatureLevel::MOVES,
             Command::AwaitTopics(..) => FeatureLevel::EARLY_QUEUES,
+            Command::TxnRecovered => FeatureLevel::STANDBY,
             Command::Queue(_) => FeatureLevel::QUEUES,
         }
     }

@@ -96,7 +96,7 @@ pub enum Command {
     StampedStep(StampedStep),
     /// EndTxn(commit) that, if it commits, lets this term's leader keep the id's next transactions in memory.
     TxnCommitAndGrant(TxnCommit),
-    /// Revokes this term's grants of these transactional ids.
+    /// Revokes the grants of these transactional ids, if they are of this term or of the one being recovered.
     RevokeGrants(Vec<String>),
     /// [`Command::OffsetCommit`] with a stamp, which orders its offsets against those of open transactions.
     StampedOffsetCommit(LogIndex, GroupOffsets),
@@ -124,6 +124,8 @@ pub enum Command {
     Queue(queue::QueueChange),
     /// Creates a share group if needed, and queues these topics once they exist. It has the outcome of `Queue`.
     AwaitTopics(String, Vec<String>),
+    /// Ends the recovery of an earlier leader's in-memory transactions, and lets this term's leader keep a standby.
+    TxnRecovered,
 }
 
 /// An offset for one partition, as a client commits it.

@@ -12,14 +12,15 @@
 //! | from format 12 on: the link in postcard
 //! | from format 13 on: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
 //!   groups in postcard
-//! | format 14 only: the topics that share groups await, since when groups are empty, and the record offsets and
+//! | from format 14 on: the topics that share groups await, since when groups are empty, and the record offsets and
 //!   tombstones of `__consumer_offsets`, in postcard
+//! | format 15 only: the term of the last `TxnRecovered`, and the name of each transactional id's stage, in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3 on, and 14 from level 4 on, each if it has
-//! something to add.
+//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3, 14 from level 4 and 15 from level 5, each if it
+//! has something to add.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.
@@ -42,7 +43,7 @@ use super::stage_storage::keep_headers;
 use super::stages::StagesExtension;
 use crate::types::checksum::crc32c;
 use crate::types::record_batch::HEADER_BYTES;
-use crate::types::{BatchKeys, Term};
+use crate::types::{BatchKeys, LogIndex, Term};
 
 /// Why checkpointed state cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +53,7 @@ pub enum SnapshotError {
     Decode(#[from] postcard::Error),
     /// A format this build does not know.
     #[error(
-        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_AWAITED}: \
+        "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_STANDBY}: \
          start it with the build that wrote it",
         old = format2::FORMAT
     )]
@@ -90,6 +91,8 @@ const FORMAT_WITH_LINK: u8 = 12;
 const FORMAT_WITH_MOVES: u8 = 13;
 /// The format of a state with the additions of feature level 4.
 const FORMAT_WITH_AWAITED: u8 = 14;
+/// The format of a state that has applied `TxnRecovered`.
+const FORMAT_WITH_STANDBY: u8 = 15;
 
 /// What format 6 adds to format 5.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -129,6 +132,7 @@ impl Machine {
     /// Returns the oldest format that can hold the state.
     fn format(&self) -> u8 {
         match self.feature_level {
+            _ if self.transactions.recovered.is_some() => FORMAT_WITH_STANDBY,
             _ if !self.share_groups.awaited().is_empty() => FORMAT_WITH_AWAITED,
             _ if self.groups.vacancies != Default::default() => FORMAT_WITH_AWAITED,
             _ if self.offsets_topic_next() > 0 => FORMAT_WITH_AWAITED,
@@ -199,6 +203,10 @@ impl Machine {
             let parts = (self.share_groups.awaited(), &self.groups.vacancies, &self.archive.obsolete, numbering);
             out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
         }
+        if format >= FORMAT_WITH_STANDBY {
+            let parts = (self.transactions.recovered, self.transactions.stage_names());
+            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
+        }
         let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
         for (batches, is_spilled) in stages {
             for batch in batches {
@@ -224,7 +232,7 @@ impl Machine {
     /// If the bytes are of another format or damaged.
     pub fn from_bytes(bytes: &Bytes) -> Result<Self, SnapshotError> {
         let format = *bytes.first().ok_or(SnapshotError::Truncated)?;
-        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_AWAITED).contains(&format) {
+        if format != format2::FORMAT && !(FORMAT..=FORMAT_WITH_STANDBY).contains(&format) {
             return Err(SnapshotError::Format(format));
         }
         let (head, body) = bytes.split_at_checked(BODY_AT).ok_or(SnapshotError::Truncated)?;
@@ -333,6 +341,13 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
         let archive = Arc::make_mut(&mut machine.archive);
         ((awaited, machine.groups.vacancies, archive.obsolete), rest) = postcard::take_from_bytes(rest)?;
         (machine.group_offsets.numbering, rest) = postcard::take_from_bytes(rest)?;
+    }
+    if format >= FORMAT_WITH_STANDBY {
+        let names: Vec<LogIndex>;
+        ((machine.transactions.recovered, names), rest) = postcard::take_from_bytes(rest)?;
+        if !machine.transactions.set_stage_names(&names) {
+            return Err(postcard::Error::DeserializeBadEncoding);
+        }
     }
     machine.share_groups.index(awaited);
     let (keys, records) = postcard::take_from_bytes(rest)?;

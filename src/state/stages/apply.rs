@@ -47,7 +47,7 @@ impl Transactions {
         self.append_step(at, (step, &step.batches), may_begin, FeatureLevel::INITIAL).map(drop)
     }
 
-    /// Applies a step that may be part of a promotion. A transaction that an earlier leader held in memory is refused.
+    /// Applies a step that may be part of a promotion. A transaction that was lost with an earlier leader is refused.
     /// `staged` holds those of its batches that go into the stage.
     pub(in crate::state) fn apply_stamped_step(
         &mut self,
@@ -62,8 +62,8 @@ impl Transactions {
         if *partial && self.stages.open.get(id).is_some() {
             return Err(Refusal::InvalidTxnState);
         }
-        let inherited = known.open_begin.is_some_and(|begin| begin.term < at.term);
-        let may_begin = !inherited && !self.has_inherited_grant(id, at.term);
+        let given_in = [known.open_begin.map(|begin| begin.term), self.grant(id)];
+        let may_begin = given_in.into_iter().flatten().all(|term| self.may_settle(at, term));
         let stage = self.append_step(at, (step, staged), may_begin, level)?;
         for newer in offsets.iter().filter(|_| !step.doomed) {
             stage.replace_offsets(&newer.staged.group, newer.staged.staged_at, &newer.staged.offsets);

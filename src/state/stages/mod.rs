@@ -102,15 +102,18 @@ impl Stages {
     /// Begins another term, and aborts the stages whose promotion the last leader did not finish.
     pub(super) fn begin_term(&mut self) {
         self.run = self.run.filter(|run| !run.ends);
-        let details = self.extension.details.iter();
-        let partial: Vec<String> = details.filter(|(_, details)| details.partial).map(|(id, _)| id.clone()).collect();
-        for id in partial {
+        for id in self.partial() {
             self.extension.details.remove(&id);
             if let Some(stage) = self.by_id.get_mut(&id) {
                 Arc::make_mut(stage).abort();
                 self.extension.storage.release(stage.stage_id);
             }
         }
+    }
+
+    /// Returns the ids whose promotion is not finished.
+    pub(super) fn partial(&self) -> Vec<String> {
+        self.extension.details.iter().filter(|(_, details)| details.partial).map(|(id, _)| id.clone()).collect()
     }
 
     /// Removes the stage of an id, and aborts its open partitions.

@@ -233,6 +233,7 @@ impl Summary {
             Command::Expire(_) | Command::ExpireReceipts(_) => "expire",
             Command::DropStages(_) => "drop_stages",
             Command::HandOver(_) => "handover",
+            Command::TxnRecovered => "transactions_recovered",
             Command::TxnStaging { .. } => "staging_mode",
             Command::RevokeGrants(ids) => self.named_as("revoke_grants", Subject::TransactionalId, ids),
             Command::RaiseFeatureLevel(level) => self.named("feature_level", [level]),

@@ -274,6 +274,7 @@ impl Player {
                 format!("Atomic{}{}", self.batches(&atomic.writes.batches), offsets.collect::<String>())
             }
             Command::Link(_) | Command::LinkUpdate(..) => "Link".to_owned(),
+            Command::TxnRecovered => "TxnRecovered".to_owned(),
             Command::Queue(_) | Command::AwaitTopics(..) => "Queue".to_owned(),
             Command::ExpireReceipts(_) => "ExpireReceipts".to_owned(),
             Command::Group(change) => super::groups::shown(change),

@@ -7,7 +7,7 @@ mod partition;
 mod recover;
 pub(super) mod steps;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::aborts::AbortCause;
@@ -72,6 +72,29 @@ impl Usage {
     }
 }
 
+/// A response of an in-memory stage that cannot be sent yet.
+#[derive(Debug)]
+pub(in crate::leader) struct WaitingAck {
+    /// The message of the standby's stream that a majority must hold first. [`UNSENT`] until there is one.
+    pub number: u64,
+    pub token: Token,
+    pub response: Response,
+}
+
+/// Stands for the number of a message that is still to be sent.
+pub(super) const UNSENT: u64 = u64::MAX;
+
+/// What the standby has of a stage, and what it lacks.
+#[derive(Debug, Default)]
+pub(in crate::leader) struct Streamed {
+    /// What was staged since its last message.
+    pub unsent: Steps,
+    /// The number of that message, or 0 before the first.
+    pub number: u64,
+    /// The size of all its messages.
+    pub bytes: usize,
+}
+
 /// One open transaction.
 #[derive(Debug)]
 pub(in crate::leader) struct Stage {
@@ -122,8 +145,10 @@ pub(in crate::leader) struct Stage {
     pub(super) offset_bytes: usize,
     /// Deduplication keys of the records in its steps.
     pub(super) logged_keys: BTreeMap<TopicPartition, KeySet>,
-    /// Responses that wait for the begin marker.
-    pub(super) acks: Vec<(Token, Response)>,
+    /// Responses that wait for the begin marker or for the standby.
+    pub(super) acks: VecDeque<WaitingAck>,
+    /// Present while the standby has a part of it, or will get one.
+    pub(super) streamed: Option<Box<Streamed>>,
     /// Present if the stage is logged or being promoted.
     pub(super) steps: Option<Steps>,
 }
@@ -156,7 +181,8 @@ impl Stage {
             entry_bytes: 0,
             offset_bytes: 0,
             logged_keys: BTreeMap::new(),
-            acks: Vec::new(),
+            acks: VecDeque::new(),
+            streamed: None,
             steps: None,
         }
     }
@@ -240,9 +266,9 @@ impl Stage {
         self.index_bytes += limits::LOGGED_BATCH_BYTES + keys.map_or(0, |keys| keys.len() * limits::LOGGED_KEY_BYTES);
     }
 
-    /// Queues something for the next step, if the stage is logged.
+    /// Queues something for the next step if the stage is logged, or else for the standby.
     fn log(&mut self, arrival: impl FnOnce() -> Arrival) {
-        if let Some(steps) = &mut self.steps {
+        if let Some(steps) = self.steps.as_mut().or(self.streamed.as_mut().map(|streamed| &mut streamed.unsent)) {
             steps.arrive(arrival());
         }
     }
@@ -311,13 +337,33 @@ impl Stage {
         let groups = self.added_groups.iter().cloned().map(Arrival::Group);
         let offsets = self.offsets.values().flat_map(BTreeMap::values).cloned().map(Arrival::Offset);
         let batches = self.partitions.values_mut().flat_map(|staged| std::mem::take(&mut staged.batches));
-        self.steps = Some(Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch))));
+        let steps = Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch)));
+        self.begin_steps(steps);
+    }
+
+    /// Makes the abort of an in-memory stage its only step.
+    pub fn log_abort(&mut self) {
+        let mut steps = Steps::promoting(std::iter::empty());
+        steps.abort();
+        self.begin_steps(steps);
+    }
+
+    /// Lets the log take the standby's place, also for the responses that wait.
+    fn begin_steps(&mut self, mut steps: Steps) {
+        self.acks.drain(..).for_each(|ack| steps.arrive(Arrival::Ack(ack.token, ack.response)));
+        self.streamed.iter_mut().for_each(|streamed| streamed.unsent = Steps::default());
+        self.steps = Some(steps);
     }
 
     /// Marks the transaction abort-only and frees its data. The first cause is kept.
     pub fn abort(&mut self, cause: AbortCause) {
         self.aborted.get_or_insert(cause);
-        self.steps.iter_mut().for_each(Steps::abort);
+        match &mut self.steps {
+            Some(steps) => steps.abort(),
+            // The next leader would recover the stage from the standby, and could commit it.
+            None if self.streamed.is_some() => self.log_abort(),
+            None => {}
+        }
         if cause == AbortCause::LeaderLost || self.partitions.len() > limits::DOOMED_PARTITIONS_MAX {
             self.skips_unknown = true;
             self.partitions.clear();
@@ -337,7 +383,7 @@ impl Stage {
 
     /// Takes all waiting responses.
     pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
-        let mut acks = std::mem::take(&mut self.acks);
+        let mut acks: Vec<_> = self.acks.drain(..).map(|ack| (ack.token, ack.response)).collect();
         acks.extend(self.steps.iter_mut().flat_map(Steps::take_acks));
         acks
     }

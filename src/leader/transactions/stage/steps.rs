@@ -239,6 +239,11 @@ impl Steps {
         (is_needed.then_some(StampedStep { step, offsets, partial: self.partial }), Waiters { acks, parts })
     }
 
+    /// Returns the size of the queued data in an entry.
+    pub fn queued_bytes(&self) -> usize {
+        self.waiting.iter().map(Arrival::size_bytes).sum()
+    }
+
     /// Counts a step with these batches.
     pub fn note_proposed(&mut self, batches: &[Batch]) {
         self.count += 1;

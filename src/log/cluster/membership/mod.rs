@@ -35,6 +35,7 @@ use crate::types::trees::CollectTree;
 
 mod admission;
 mod discovery;
+mod voters;
 
 /// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
 const CAUGHT_UP_ENTRIES: u64 = 1024;
@@ -131,7 +132,7 @@ impl Membership {
 
     /// Waits for any running change to finish, often the promotion of a learner, and takes the lock.
     pub(super) async fn lock_changes(&self) -> Result<MutexGuard<'_, ()>, MembershipError> {
-        // Raft allows a change only after the leader's first commit, and openraft does not check that.
+        // The voters must stay until the last standby is collected, which precedes the start of the term.
         self.level_of_started_term().await?;
         let one = tokio::time::timeout(BUSY_WITHIN, self.one.lock()).await.map_err(|_| MembershipError::Busy)?;
         self.has_started_term().then_some(one).ok_or(MembershipError::NoLeader)
@@ -242,6 +243,9 @@ impl Membership {
     async fn remove(&self, id: u64) -> Result<Changed, MembershipError> {
         let _one = self.lock_changes().await?;
         let Some((node, removal)) = self.removal_soon(id).await? else { return Ok(Changed::Gone) };
+        if matches!(removal, ChangeMembers::RemoveVoters(_)) {
+            self.prepare_voters_change().await?;
+        }
         self.retire(id).await?;
         tracing::info!(node = id, "a node is removed");
         let removed = self.raft.change_membership(removal, false);
@@ -305,7 +309,9 @@ impl Membership {
     /// one change. The next call retries after an error.
     pub(crate) async fn advance(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
-        let Some(change) = self.metrics(due).filter(|_| self.has_started_term()) else { return };
+        let Some(change) = self.metrics(due).filter(|_| self.has_started_term()) else {
+            return self.finish_voters_change().await;
+        };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
             && !voters.contains(&self.me())
         {
@@ -314,8 +320,11 @@ impl Membership {
             return tracing::info!(?given, "this node is being removed, and gives leadership away first");
         }
         let what = format!("{change:?}");
-        let changed = self.raft.change_membership(change, false);
-        match ended(tokio::time::timeout(CHANGED_WITHIN, changed).await, self.me()) {
+        let changed = async {
+            self.prepare_voters_change().await?;
+            ended(tokio::time::timeout(CHANGED_WITHIN, self.raft.change_membership(change, false)).await, self.me())
+        };
+        match changed.await {
             Ok(()) => tracing::info!(what, "the members changed"),
             Err(error) => tracing::warn!(what, %error, "the members could not be changed"),
         }

@@ -163,6 +163,11 @@ impl Lease {
 
     // === Queries ===
 
+    /// Returns this node's id.
+    pub(in crate::log) fn me(&self) -> u64 {
+        self.me
+    }
+
     /// Returns whether this node holds a valid lease for `term`, so that no other node can be the leader.
     pub fn is_valid(&self, term: Term) -> bool {
         self.sent_us(term).is_some_and(|sent_us| within(sent_us, LEASE_MS))

@@ -52,7 +52,7 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "Free disk space below which this node refuses writes; at least 64 MiB.",
     ),
-    setting("katomic.feature.level.max", Int, Some("4"), Any, "The highest feature level that this node agrees to."),
+    setting("katomic.feature.level.max", Int, Some("5"), Any, "The highest feature level that this node agrees to."),
     setting(
         "katomic.fetch.lockstep",
         Boolean,
@@ -367,7 +367,7 @@ pub(super) const OWN: &[Setting] = &[
         String,
         Some(""),
         Any,
-        "Comma-separated prefixes of transactional ids whose TV1 transactions take one entry. A crash of the leader fences their producers.",
+        "Comma-separated prefixes of transactional ids whose TV1 transactions take one entry. Two simultaneous crashes or a power cut fence their producers.",
     ),
     setting(
         "katomic.txn.staged.bytes.max",
@@ -381,7 +381,7 @@ pub(super) const OWN: &[Setting] = &[
         String,
         Some("auto"),
         Any,
-        "Where open transactions are kept: in the leader's memory, or in the Raft log.",
+        "Where open transactions are kept: in the memory of the leader and its standby, or in the Raft log.",
     ),
     setting("katomic.wal.file.bytes", Long, Some("268435456"), Any, "Size of a file of the replicated log."),
 ];

@@ -1,0 +1,92 @@
+//! Asks the voters for the standby of an earlier term.
+//!
+//! A majority held every acknowledged write. So among the standbys of any majority, the furthest has them all.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::{RECONNECT_AFTER, TICK, connect};
+use crate::leader::KeptStage;
+use crate::log::peers::Peers;
+use crate::log::peers::link::expect;
+use crate::log::peers::message::{STANDBY_COLLECT, STANDBY_COPY, STANDBY_NONE};
+use crate::log::sequencer::Sequencer;
+use crate::log::sequencer::recovery::Collection;
+use crate::log::standby::stages::{Standby, head};
+use crate::types::Term;
+
+/// How long a collection may go without receiving anything. All requests wait for it.
+const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// Returns the stages of the furthest standby of a majority. Returns None if too few voters have one, or answer.
+pub(super) async fn collect(
+    peers: &Arc<Peers>,
+    sequencer: &Sequencer,
+    due: &Collection,
+) -> Option<BTreeMap<Arc<str>, KeptStage>> {
+    let progress = Mutex::new(Instant::now());
+    let asked = due.voters.iter().map(|id| ask_until_answered(peers, sequencer, (*id, due.of), &progress));
+    let mut answers: FuturesUnordered<_> = asked.collect();
+    let (mut missing, mut furthest) = (due.voters.len() / 2 + 1, Standby::default());
+    while missing > 0 {
+        if answers.len() < missing || progress.lock().elapsed() >= STALLED_AFTER {
+            tracing::warn!(term = due.of.0, missing, unanswered = answers.len(), "the standby cannot be collected");
+            return None;
+        }
+        if let Ok(Some(Some(standby))) = timeout(TICK, answers.next()).await {
+            missing -= 1;
+            furthest = std::cmp::max_by_key(furthest, standby, |standby| standby.number);
+        }
+    }
+    furthest.into_stages().ok()
+}
+
+/// Returns a voter's standby, or None if it has none of that term.
+async fn ask_until_answered(
+    peers: &Arc<Peers>,
+    sequencer: &Sequencer,
+    (id, term): (u64, Term),
+    progress: &Mutex<Instant>,
+) -> Option<Standby> {
+    if id == peers.identity.node_id {
+        // A leader's own vote is durable.
+        return Standby::decode(Bytes::from(sequencer.standbys.answer(term)?.concat())).ok();
+    }
+    loop {
+        match ask(peers, (id, term), progress).await {
+            Ok(answer) => return answer,
+            Err(error) => tracing::debug!(node = id, %error, "a voter has not sent its standby yet"),
+        }
+        tokio::time::sleep(RECONNECT_AFTER).await;
+    }
+}
+
+async fn ask(peers: &Arc<Peers>, (id, term): (u64, Term), progress: &Mutex<Instant>) -> io::Result<Option<Standby>> {
+    let mut link = connect(peers, id).await?;
+    link.send(STANDBY_COLLECT, &[head(term, 0)]).await?;
+    let mut received = 0;
+    let frame = loop {
+        let frame = timeout(TICK, link.receive()).await;
+        if let Ok(frame) = frame {
+            break frame?;
+        }
+        if std::mem::replace(&mut received, link.buffered_bytes()) < received {
+            *progress.lock() = Instant::now();
+        }
+    };
+    if frame.kind == STANDBY_NONE {
+        return Ok(None);
+    }
+    expect(&frame, STANDBY_COPY)?;
+    let standby = Standby::decode(frame.body).map_err(io::Error::other)?;
+    *progress.lock() = Instant::now();
+    Ok(Some(standby).filter(|standby| standby.term == term))
+}
