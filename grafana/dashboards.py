@@ -345,7 +345,8 @@ def transactions():
                 "none",
                 "Raft entries written for transactions, per committed one: 1 is a transaction that is one entry. 2: clients "
                 "of the older protocol, as librdkafka, which write one more at the beginning. More: logged transactions, "
-                "which are slow, rare or large ones and those of frameworks, or many that abort.",
+                "which are slow, rare or large ones, those of frameworks, and all while there is no standby; or many "
+                "that abort.",
                 (
                     "entries per commit",
                     "sum(rate(katomic_txn_raft_entries_total{@}[$__rate_interval]))"
@@ -399,6 +400,31 @@ def transactions():
                     "sum by (api, error) (rate(katomic_api_errors_total{@,"
                     'api=~"InitProducerId|AddPartitionsToTxn|AddOffsetsToTxn|TxnOffsetCommit|EndTxn"}[$__rate_interval]))',
                 ),
+            ),
+            row("Standby: what a crash of the leader would abort"),
+            graph(
+                "Protection of transactions",
+                "none",
+                "Protected is 1 while a crash of the leader would abort no transaction. If the standby is 0 meanwhile, "
+                "every transaction is logged and takes more entries. The leader's status page says why.",
+                ("protected", "max(katomic_txn_protected{@})"),
+                ("by the standby", "max(katomic_txn_standby_ready{@})"),
+                steps=True,
+            ),
+            graph(
+                "Transactions recovered and lost",
+                "short",
+                "Open transactions that new leaders took over in the last hour, and producers that lost one because "
+                "several nodes failed at once. A loss without a standby shows only as an abort by the broker.",
+                ("recovered", "sum(increase(katomic_txn_recovered_total{@}[1h]))"),
+                ("lost", "sum(increase(katomic_txn_lost_total{@}[1h]))"),
+                steps=True,
+            ),
+            graph(
+                "Size of the standby",
+                "bytes",
+                "Each voter's copy of the transactions in the leader's memory. At 32 MiB, further ones are logged.",
+                ("{{instance}}", "katomic_txn_standby_bytes{@}"),
             ),
             row("Outbox workers: records and source offsets in one entry"),
             graph(

@@ -53,6 +53,23 @@ groups:
             Its producer is stuck or gone. It holds memory on the leader, and consumers of its send-order partitions wait for it.
             `kafka-transactions.sh list` and `describe` tell whose it is. It ends by itself at the producer's transaction.timeout.ms, or when a
             producer with the same transactional.id starts.
+      - alert: KatomicTransactionsLost
+        # Only the aborts show a loss under `memory` staging, or on a single node in development mode. After a power cut,
+        # a counter may have risen before its first scrape, so on a node that has just started any value counts.
+        expr: >-
+          max by (job) (
+            increase(katomic_txn_lost_total[1h]) > 0
+            or increase(katomic_txn_broker_aborts_total{cause=~"leader_lost|restartable_id_fenced"}[1h]) > 0
+            or ((katomic_txn_lost_total > 0 or katomic_txn_broker_aborts_total{cause=~"leader_lost|restartable_id_fenced"} > 0)
+              and on (job, instance) redpanda_application_uptime_seconds_total < 3600))
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has lost open transactions with a leader in the last hour"
+          description: >-
+            Several nodes failed at once, or the leader had no standby. No committed transaction is lost, but an application that does
+            not repeat an aborted one has lost its records. The leader's log names the transactional ids, with the cause leader_lost or
+            restartable_id_fenced. Check their output. List the ids of such applications in katomic.txn.logged.id.prefixes.
       - alert: KatomicProducerStuck
         # The node has already waited 10 s.
         expr: katomic_txn_stuck_producers > 0

@@ -261,6 +261,39 @@ tests:
       - expr: *firing
         eval_time: 10m
         exp_samples: [{labels: '{alertname="KatomicTransactionOpenLong",severity="warning"}', value: 1}]
+  - name: a new leader recovers transactions and others time out, and later one is lost
+    interval: 1m
+    input_series:
+      - {series: 'redpanda_application_uptime_seconds_total{job="katomic",instance="a"}', values: '0+60x140'}
+      - {series: 'katomic_txn_recovered_total{job="katomic",instance="a"}', values: '0x4 9x135'}
+      - {series: 'katomic_txn_broker_aborts_total{job="katomic",instance="a",cause="timeout"}', values: '0+1x140'}
+      - {series: 'katomic_txn_lost_total{job="katomic",instance="a"}', values: '0x69 1x70'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - {expr: *firing, eval_time: 69m, exp_samples: []}
+      - expr: *firing
+        eval_time: 70m
+        exp_samples: &lost [{labels: '{alertname="KatomicTransactionsLost",severity="critical"}', value: 1}]
+      - {expr: *firing, eval_time: 135m, exp_samples: []}
+  - name: a leader without a standby is lost, which only the aborts show
+    interval: 1m
+    input_series:
+      - {series: 'katomic_txn_broker_aborts_total{job="katomic",instance="a",cause="leader_lost"}', values: '0x4 2x75'}
+      - {series: 'katomic_txn_broker_aborts_total{job="katomic",instance="a",cause="restartable_id_fenced"}', values: '0x74 1x5'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: *lost}
+      - {expr: *firing, eval_time: 70m, exp_samples: []}
+      - {expr: *firing, eval_time: 75m, exp_samples: *lost}
+  - name: after a long power cut, the first scrape already has the lost transactions
+    interval: 1m
+    input_series:
+      - {series: 'redpanda_application_uptime_seconds_total{job="katomic",instance="a"}', values: '_x5 30+60x70'}
+      - {series: 'katomic_txn_lost_total{job="katomic",instance="a"}', values: '_x5 3x70'}
+      - {series: 'katomic_txn_broker_aborts_total{job="katomic",instance="a",cause="leader_lost"}', values: '_x5 3x70'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: *lost}
+      - {expr: *firing, eval_time: 66m, exp_samples: []}
   - name: a producer ignores the abortable error, and is restarted
     interval: 1m
     input_series:

@@ -10,7 +10,8 @@ start_prometheus() {
   mkdir "$dir/rules"
   for n in "$ROOT"/grafana/alerts/*.yaml; do
     sed -E -e 's/^( *for:).*/\1 1s/' -e 's/\[[0-9]+[mh]\]/[15s]/g' -e 's/(katomic_txn_oldest_open_seconds\) >) 450/\1 5/' \
-      -e 's/offset 1h/offset 15s/' -e '/histogram_quantile/,/>/s/> 0\.0?[15]$/> 0.5/' "$n" >"$dir/rules/$(basename "$n")"
+      -e 's/(uptime_seconds_total <) 3600/\1 15/' -e 's/offset 1h/offset 15s/' \
+      -e '/histogram_quantile/,/>/s/> 0\.0?[15]$/> 0.5/' "$n" >"$dir/rules/$(basename "$n")"
   done
   for n in 1 2 3; do targets+="${targets:+, }'$(address_of "$n")'"; done
   cat >"$dir/prometheus.yml" <<YAML

@@ -72,3 +72,18 @@ def test_the_page_draws_a_stale_follower_an_older_node_and_an_unknown_reason(cas
     page.expect("Too stale to serve consumers: node 2.", "3\tolder release")
     page.expect("2 sent back: this node was stale", "1 moved: <b>new</b>", absent=("little was read",))
     assert page.tab.get_attribute("#state", "class") == "warn"
+
+
+def test_the_page_says_why_transactions_are_not_protected_and_what_was_lost(case, page):
+    node = Node(case).start()
+    page.open(f"http://{node.admin}/")
+    page.expect("Not protected: a crash of a single node in development mode", absent=("As a new leader",))
+    nodes = node.json("/v1/overview/nodes")
+    page.tab.route("**/v1/overview/nodes*", lambda route: route.fulfill(json=nodes))
+    for protection, reason, text in (
+        ("none", "staging", 'Not protected: katomic.txn.staging is "memory"'),
+        ("draining", "voters_change", "have moved to the log, because the voters are changing."),
+        ("log", "feature_level", "Protected by the log, because the standby needs feature level 5."),
+    ):
+        nodes["standby"] |= {"protection": protection, "reason": reason, "recovered": 1, "lost": 2}
+        page.expect(text, "has recovered 1 open transaction since", "has lost a transaction for 2 producers")

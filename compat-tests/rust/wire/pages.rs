@@ -5,6 +5,7 @@ mod details;
 mod entries;
 mod lag;
 mod records;
+mod standby;
 
 use kafka_protocol::messages as m;
 use serde_json::{Value, json};

@@ -12,6 +12,7 @@ const SCRIPT: &str = concat!(
     include_str!("script/elements.js"),
     include_str!("script/requests.js"),
     include_str!("script/reads.js"),
+    include_str!("script/standby.js"),
     include_str!("script/nodes.js"),
     include_str!("script/values.js"),
     include_str!("script/entries.js"),

@@ -2,7 +2,7 @@
 //!
 //! | path | returns |
 //! |---|---|
-//! | `/v1/overview/nodes` | this node, and the cluster's members with their disks and reads |
+//! | `/v1/overview/nodes` | this node with its standby, and the cluster's members with their disks and reads |
 //! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects, open transactions and writers with that text |
 //! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
@@ -25,6 +25,7 @@ pub(super) mod lag;
 mod lists;
 mod names;
 mod share_group;
+mod standby;
 mod subjects;
 mod topic;
 
@@ -120,9 +121,10 @@ async fn nodes(State(state): State<AdminState>) -> Reply {
     let cluster = cluster::overview(modules).await;
     let (node_id, version, clients) = (modules.log.status().node_id, env!("CARGO_PKG_VERSION"), (state.connections)());
     let is_paused = modules.log.read(|machine| machine.configs().is_retention_paused());
+    let standby = standby::status(&modules.log, state.reload.settings().txn_staging, &cluster);
     let body = json!({
         "node_id": node_id, "version": version, "clients": clients, "cluster": cluster, "retention_paused": is_paused,
-        "link": super::link::status(&modules.log),
+        "link": super::link::status(&modules.log), "standby": standby,
     });
     (StatusCode::OK, Json(body))
 }

@@ -56,7 +56,7 @@ const linkSection = status => {
     lines(status.notes.map(text => `Note: ${text}.`), 'quiet'));
 };
 
-const showNodes = ({ cluster, node_id, version, clients, retention_paused, link: linkStatus }) => {
+const showNodes = ({ cluster, node_id, version, clients, retention_paused, standby, link: linkStatus }) => {
   const { members, leader } = cluster;
   const status = one => one.is_down ? 'down' : leader == null ? 'no leader' : one.in_sync ? 'in sync' : 'behind';
   const maintenance = ({ draining, finished }) => !draining ? '' : finished ? ', drained' : ', draining';
@@ -73,7 +73,7 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused, link:
     ['used', one => usage(one.disk)],
     ['clients connect to', one => name(one.kafka), 'text'],
     ['entries behind', one => count(one.lag), 'number'],
-  ]), readsSection(cluster), linkStatus && linkSection(linkStatus)]);
+  ]), standbySection(standby, leader), readsSection(cluster), linkStatus && linkSection(linkStatus)]);
 };
 
 const loadNodes = async () => {
