@@ -42,7 +42,7 @@ enum TxnCommand {
     Abort {
         /// The transactional id.
         transactional_id: String,
-        /// Instead, give the id's next commit the abortable error, as a crash of the leader can, and fence nothing. An
+        /// Instead, give the id's next commit the abortable error, as a power cut can, and fence nothing. An
         /// application that does not repeat the transaction loses its records.
         #[arg(long)]
         next_commit: bool,
