@@ -151,6 +151,15 @@ class Cluster:
             0
         ]
 
+    def await_standby(self) -> Node:
+        """Waits until enough voters hold the standby for busy producers to use memory. Returns the leader."""
+
+        def ready() -> Node | None:
+            leader = self.leader()
+            return leader if leader.metric("katomic_txn_standby_ready") == 1 else None
+
+        return self.case.wait("the standby", ready)
+
     def follower(self) -> Node:
         return self.nodes[self.leader().id % len(self.nodes)]
 
