@@ -85,8 +85,8 @@ def write_link_options() -> None:
     wait_for("the source's quota", lambda: "123456" in katomic("quota list"))
 
 
-def main() -> None:
-    out = Path(sys.argv[2])
+def write_samples(out: Path, *names: str) -> None:
+    """Writes these data directories, and the peer frames."""
     out.mkdir(parents=True)
     steps = [write_receipt_and_schemas, write_send_order, write_context, write_link, write_link_options]
     # They come last, because a link raises the term, and that changes a group's epoch.
@@ -95,7 +95,7 @@ def main() -> None:
         ready(SOURCE)
         write_source()
         katomic(f"quota set --for-user ann producer_byte_rate=123456 --bootstrap {address(SOURCE, KAFKA)}")
-        for name in "linked", "killed", "promoted":
+        for name in names:
             data = Path(scratch) / name
             write(data, name, [*steps, promote, *queues] if name == "promoted" else steps + queues)
             # It names the folder of the store on this machine.
@@ -105,4 +105,4 @@ def main() -> None:
 
 
 if __name__ == "__main__":
-    main()
+    write_samples(Path(sys.argv[2]), "linked", "killed", "promoted")

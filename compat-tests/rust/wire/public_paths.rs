@@ -479,3 +479,5 @@ use katomic::state::command::link::{
 
 // Added by e1cf40b1
 use katomic::state::command::link::{LinkOptions as _, LinkUpdate as _, Review as _};
+
+// e5176cce added no paths.

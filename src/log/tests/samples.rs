@@ -11,11 +11,23 @@ use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::message::{self, Answer, Class, Hello, PeerRequest};
 use crate::state::command::{Command, FeatureLevel};
+use crate::state::offsets_topic::view;
 use crate::types::{RecordBatch, records};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples");
 /// The keys of topic `events` in every sample.
 const HISTORY: [&str; 5] = ["plain-0", "plain-1", "large-0", "large-1", "large-2"];
+/// The records of `__consumer_offsets` in the samples of level 4, as release e5176cce served them.
+const OFFSETS_TOPIC: [&str; 8] = [
+    "0 plain: events-0 at 1",
+    "1 large: events-0 at 2",
+    "4 left: events-0 at 4",
+    "5 left: 0 members",
+    "7 deleted: events-0 deleted",
+    "8 deleted: deleted",
+    "10 classic: 1 members",
+    "11 consumer: 1 members",
+];
 
 fn write_file(disk: &Arc<dyn Disk>, path: &Path, bytes: &[u8]) {
     let file = disk.open(path, true).unwrap();
@@ -58,13 +70,20 @@ async fn start_sample(disk: &Arc<dyn Disk>, feature_level_max: FeatureLevel) -> 
     node
 }
 
-/// Returns the formats of the manifest and of the state in it.
-fn checkpoint_formats(disk: &Arc<dyn Disk>) -> (u8, u8) {
+/// Returns the format of the manifest, and the state in it.
+fn stored_state(disk: &Arc<dyn Disk>) -> (u8, Bytes) {
     let file = disk.open(&segment_options().dir.join("manifest"), false).unwrap();
     let mut bytes = vec![0; file.len().unwrap() as usize];
     assert_eq!(file.read_at(&mut bytes, 0).unwrap(), bytes.len());
     let length = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap()) as usize;
-    (bytes[8], bytes[40 + length(16) + 4 + length(24) + 4])
+    let start = 40 + length(16) + 4 + length(24) + 4;
+    (bytes[8], Bytes::copy_from_slice(&bytes[start..start + length(32)]))
+}
+
+/// Returns the formats of the manifest and of the state in it.
+fn checkpoint_formats(disk: &Arc<dyn Disk>) -> (u8, u8) {
+    let (format, state) = stored_state(disk);
+    (format, state[0])
 }
 
 impl TestNode {
@@ -182,6 +201,108 @@ async fn open_transactions_of_a_released_build_commit_at_either_feature_level_an
         node.assert_history(&["logged-0", "checkpointed-0", "checkpointed-1"]);
         assert_eq!(["checkpointed", "logged"].map(|group| node.committed_offset(group)), [Some(3), Some(4)]);
         node.stop().await;
+    }
+}
+
+/// What the samples `checkpoint` and `killed` of release e5176cce hold.
+impl TestNode {
+    /// The log's merge is done again in the background, so this waits for it.
+    async fn assert_merged_segments(&self) {
+        let table = self.partition_of("table");
+        let expected: Vec<(i64, i64)> = [(1, 33)].into_iter().chain((33..58).map(|base| (base, base + 1))).collect();
+        until_async("the segments are merged", async || {
+            let facts = self.segments.facts(&[table]);
+            let segments = facts.iter().flat_map(|of| &of.segments).filter(|segment| segment.bytes > 0);
+            let found: Vec<(i64, i64)> = segments.map(|segment| (segment.base.0, segment.next.0)).collect();
+            if found == expected { Ok(()) } else { Err(found) }
+        })
+        .await;
+        let keys = (1..56).map(|number| format!("key-{number}")).chain(["key-0", "last"].map(str::to_owned));
+        let expected: Vec<(i64, String)> = (1..).zip(keys).collect();
+        assert_eq!(self.keys("table"), expected);
+    }
+
+    /// A reader of `__consumer_offsets` keeps its position only if every record keeps its number.
+    fn assert_offsets_topic(&self) {
+        let topic = self.log.read(Machine::offsets_view).unwrap();
+        let describe = |record: view::Record<'_>| {
+            let change = match record.change {
+                view::Change::Offset(name, partition, Some(it)) => format!("{name}-{partition} at {}", it.offset.0),
+                view::Change::Offset(name, partition, None) => format!("{name}-{partition} deleted"),
+                view::Change::Members(group) => format!("{} members", group.map_or(0, |it| it.members.len())),
+                view::Change::GroupDeleted => "deleted".to_owned(),
+            };
+            format!("{} {}: {change}", record.number, record.group)
+        };
+        let records: Vec<String> = topic.page(0, 100).into_iter().map(describe).collect();
+        assert_eq!(records, OFFSETS_TOPIC);
+    }
+
+    fn assert_groups(&self) {
+        let machine = self.log.state();
+        assert!(machine.groups().last_member_ms("left", 0) > Some(0), "it is known since when the group is empty");
+        assert!(machine.share_groups().get("early").unwrap().awaits("awaited"));
+    }
+
+    fn assert_evicted_producers(&self) {
+        let machine = self.log.state();
+        let with_sequences = |topic: &str| {
+            let of = self.partition_of(topic);
+            machine.producers().iter().filter(|(_, producer)| producer.partitions.contains_key(&of)).count()
+        };
+        assert_eq!((with_sequences("evicted"), with_sequences("crowd")), (0, 56));
+        assert!(machine.producers().may_skip(machine.transactions().get("idle").unwrap().producer), "it can go on");
+        assert_eq!(self.keys("evicted"), [(0, "idempotent".to_owned()), (1, "transactional".to_owned())]);
+    }
+
+    fn assert_grants(&self) {
+        let (machine, term) = (self.log.state(), self.log.status().term);
+        let ids = machine.transactions();
+        assert_eq!(["busy", "restartable", "open"].map(|id| ids.has_inherited_grant(id, term)), [true, true, false]);
+        assert_eq!(["busy", "restartable"].map(|id| ids.tv1_grant(id).is_some()), [false, true]);
+        let keys: Vec<String> = self.keys("busy").into_iter().map(|(_, key)| key).collect();
+        assert_eq!(keys, [["tv1"; 8], ["tv2"; 8]].concat());
+    }
+
+    async fn assert_level_4(&self) {
+        self.assert_offsets_topic();
+        self.assert_groups();
+        self.assert_evicted_producers();
+        self.assert_grants();
+        self.assert_history(&[]);
+        self.assert_merged_segments().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn merges_evictions_grants_and_the_offsets_topic_of_level_4_open_at_that_level_and_the_latest() {
+    for name in ["e5176cce/checkpoint", "e5176cce/killed"] {
+        for level in [FeatureLevel::AGEING, FeatureLevel::LATEST] {
+            let disk = disk_with(name);
+            let node = start_sample(&disk, level).await;
+            node.assert_level_4().await;
+            node.stop().await;
+            if level == FeatureLevel::AGEING {
+                assert_eq!(checkpoint_formats(&disk), (4, 14), "e5176cce can still open it");
+            }
+            let node = start_sample(&disk, level).await;
+            node.assert_level_4().await;
+            assert_eq!(node.committed_offset("open"), None);
+            assert!(node.commits("open").await && !node.commits("restartable").await);
+            node.assert_history(&["open-0", "open-1"]);
+            assert_eq!(node.committed_offset("open"), Some(3));
+            node.stop().await;
+        }
+    }
+}
+
+#[test]
+fn a_released_state_of_format_14_is_decoded_and_encoded_to_the_same_bytes() {
+    for name in ["e5176cce/checkpoint", "e5176cce/promoted"] {
+        let (_, state) = stored_state(&disk_with(name));
+        let machine = Machine::from_bytes(&state).unwrap();
+        assert!(machine.to_bytes()[..] == state[..], "{name}");
+        assert_eq!(machine.groups().was_promoted_since("reader", 0), name.ends_with("promoted"));
     }
 }
 
@@ -303,8 +424,9 @@ async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
 }
 
 #[tokio::test]
-async fn frames_of_feature_levels_2_and_3_are_decoded_and_encoded_to_the_same_bytes() {
-    for (release, level) in [("940c7345", FeatureLevel::ATOMIC), ("e1cf40b1", FeatureLevel::QUEUES)] {
+async fn frames_of_feature_levels_2_to_4_are_decoded_and_encoded_to_the_same_bytes() {
+    let levels = [FeatureLevel::ATOMIC, FeatureLevel::QUEUES, FeatureLevel::AGEING];
+    for (release, level) in ["940c7345", "e1cf40b1", "e5176cce"].into_iter().zip(levels) {
         let Decoded { hellos, entries, capabilities, .. } = Decoded::of(release).await;
         assert!(capabilities.iter().all(|peer| peer.supported == level));
         for (hello, caller) in hellos.iter().zip(capabilities) {
@@ -316,11 +438,13 @@ async fn frames_of_feature_levels_2_and_3_are_decoded_and_encoded_to_the_same_by
 
 /// `compat-tests/rust/wire/backup/releases.rs` checks their content.
 #[test]
-fn the_samples_of_feature_levels_1_to_3_cover_their_checkpoint_formats() {
+fn the_samples_of_feature_levels_1_to_4_cover_their_checkpoint_formats() {
     let formats = |name| checkpoint_formats(&disk_with(&format!("97f757c/{name}")));
     assert_eq!(["groups", "secured", "backed-up"].map(formats), [(3, 6), (3, 7), (5, 8)]);
     let formats = |name| checkpoint_formats(&disk_with(&format!("940c7345/{name}")));
     assert_eq!(["tiered", "receipts", "send-order", "linked"].map(formats), [(5, 9), (5, 10), (6, 11), (6, 12)]);
     let formats = |name| checkpoint_formats(&disk_with(&format!("e1cf40b1/{name}")));
     assert_eq!(["linked", "promoted"].map(formats), [(6, 13); 2]);
+    let formats = |name| checkpoint_formats(&disk_with(&format!("e5176cce/{name}")));
+    assert_eq!(["checkpoint", "promoted"].map(formats), [(4, 14), (6, 14)]);
 }

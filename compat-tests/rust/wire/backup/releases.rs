@@ -3,6 +3,7 @@
 
 mod level_2;
 mod level_3;
+mod level_4;
 
 use std::path::{Path, PathBuf};
 

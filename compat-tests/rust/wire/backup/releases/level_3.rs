@@ -73,10 +73,10 @@ fn finishes_the_jobs(rig: &Rig, ports: &Ports, is_restored: bool) {
     }
 }
 
-fn open(name: &str) -> Option<Rig> {
+pub(super) fn open(name: &str) -> Option<Rig> {
     let ports = Ports { proxy: port(), registry: port() };
     let rig = checked_at(&ports, CHECKS_OF_LEVEL_2, |settings, check| {
-        open_with(settings, &format!("e1cf40b1/{name}"), |rig| {
+        open_with(settings, name, |rig| {
             check(rig);
             has_everything(rig, &ports);
         })
@@ -87,12 +87,12 @@ fn open(name: &str) -> Option<Rig> {
 
 #[test]
 fn released_queues_contexts_and_link_options_open_from_their_checkpoint_or_their_log() {
-    ["linked", "killed"].into_iter().filter_map(open).for_each(|rig| promote(&rig));
+    ["e1cf40b1/linked", "e1cf40b1/killed"].into_iter().filter_map(open).for_each(|rig| promote(&rig));
 }
 
 #[test]
 fn a_topic_that_was_promoted_at_level_3_stays_writable() {
-    let Some(rig) = open("promoted") else { return };
+    let Some(rig) = open("e1cf40b1/promoted") else { return };
     assert!(writes_to_the_mirror(&rig));
 }
 
