@@ -18,6 +18,7 @@
 # atomic writes so far, which their receipts must answer. The status page must not begin to show records without a setting.
 # From level 3 on, a queue's worker runs through all steps, and each step adds a partition. Every job must give one output
 # or one dead letter. A group without workers must get the added partitions' queues at level 4, and not before.
+# From level 4 on, one reader of `__consumer_offsets` must get the group member's commits after each step, without a reset.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

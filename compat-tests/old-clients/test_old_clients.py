@@ -87,11 +87,12 @@ def test_both_old_formats_are_stored_with_every_codec(client, case):
     assert_formats_are_stored(client, Node(case).start())
 
 
+# Version 0.3.0 is the last one that does not serve these versions itself.
 @mark.stage("upgrade")
 @mark.full
 @mark.needs("go")
-@mark.parametrize("old", RELEASES[-1:], indirect=True)
-def test_a_new_proxy_serves_old_versions_under_a_leader_of_the_last_release(old, case):
+@mark.parametrize("old", [param("e1cf40b1", marks=mark.long), RELEASES[-1]], indirect=True)
+def test_a_new_proxy_serves_old_versions_under_a_leader_of_an_earlier_release(old, case):
     cluster = Cluster(case, settings=["katomic.proxy=true"])
     for node in cluster.nodes[1:]:
         node.program = [old]

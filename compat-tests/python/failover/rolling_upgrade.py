@@ -19,6 +19,7 @@ from confluent_kafka.cimpl import NewTopic
 from harness import Failure, until
 from harness.nodes import request
 from measure import TOPIC, at_work, cluster
+from offsets_reader import OFFSETS_TOPIC_LEVEL, OffsetsReader
 from queue_jobs import QUEUE_LEVEL, QueueJobs
 from schema_ids import SchemaIds
 from upgrade import compared
@@ -145,6 +146,7 @@ class Upgrade:
         self.receipts = 0
         self.showed_records = request(self.address(cluster("leader"), "ADMIN"), "GET /v1/overview/login")[0] == 200
         self.queue: QueueJobs | None = None
+        self.offsets: OffsetsReader | None = None
 
     def address(self, node: str, port: str) -> str:
         ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
@@ -201,6 +203,9 @@ class Upgrade:
             proxies = [self.address(node, "HTTP") for node in NODES]
             self.queue = self.queue or QueueJobs(self.new, cluster("bootstrap"), proxies)
             self.queue.step(level)
+        if level >= OFFSETS_TOPIC_LEVEL:
+            self.offsets = self.offsets or OffsetsReader(cluster("bootstrap"))
+            self.offsets.await_commit("copier", self.progress()[-1])
         print(f"level {level}, node {cluster('leader')} leads: {step}", flush=True)
 
     def repeat_atomic_writes(self, nodes: list[str], step: str) -> None:
