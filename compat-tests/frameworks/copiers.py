@@ -17,6 +17,8 @@ RATE = 4
 BEGINNING = [TopicPartition("in", partition, 0) for partition in range(PARTITIONS)]
 # In the logs of Kafka's consumer, and of Quarkus.
 STARTED = "Successfully joined group", "Installed features"
+# The name of the Camel route that has a transactional id of its own, and that id.
+CHOSEN = "orders"
 
 
 def quarkus_jar() -> Path:
@@ -31,15 +33,18 @@ def quarkus_jar() -> Path:
 def command(name: str, bootstrap: str) -> list[object]:
     if name == "quarkus":
         return [*tools.JVM, f"-Dkafka.bootstrap.servers={bootstrap}", "-jar", quarkus_jar()]
-    jars = tools.class_path(HERE / name, HERE / name / "App.java")
-    return [*tools.JVM, "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", jars, "App", bootstrap, name]
+    folder = HERE / ("camel" if name == CHOSEN else name)
+    jars = tools.class_path(folder, folder / "App.java", processed=name == "micronaut")
+    main = "copy.App" if name in ("relay", "micronaut") else "App"
+    chosen_id = [CHOSEN] if name == CHOSEN else []
+    return [*tools.JVM, "-Dorg.slf4j.simpleLogger.showDateTime=true", "-cp", jars, main, bootstrap, name, *chosen_id]
 
 
 class Copier:
     """A framework's process. Its group and its output have its name."""
 
-    def __init__(self, case: Case, bootstrap: str, name: str, arguments: Sequence[str]) -> None:
-        self.case, self.name, self.command = case, name, [*command(name, bootstrap), *arguments]
+    def __init__(self, case: Case, bootstrap: str, name: str) -> None:
+        self.case, self.name, self.command = case, name, command(name, bootstrap)
         self.offsets = Consumer({**client_config(bootstrap), "group.id": name, "isolation.level": "read_uncommitted"})
         case.callback(self.offsets.close)
         # By default, a new group would begin at the end.
@@ -69,21 +74,27 @@ class Copier:
 
 
 class Copiers:
-    """Starts the frameworks, and feeds their input. Without `camel_id`, Camel generates its transactional id."""
+    """Starts the frameworks, and feeds their input."""
 
-    def __init__(self, case: Case, bootstrap: str, names: Sequence[str], camel_id: str = "") -> None:
+    def __init__(self, case: Case, bootstrap: str, names: Sequence[str]) -> None:
         self.case, self.bootstrap = case, bootstrap
         create_topics(case, bootstrap, [NewTopic(name, PARTITIONS) for name in ("in", *names)])
-        self.all = [Copier(case, bootstrap, it, [camel_id] if camel_id and it == "camel" else []) for it in names]
+        self.all = [Copier(case, bootstrap, it) for it in names]
         self.limit = 0
         self.feed = Feed(case, RATE, TopicWriter(case, bootstrap).write, lambda: self.limit)
         self.consume()
 
+    def __getitem__(self, name: str) -> Copier:
+        return next(it for it in self.all if it.name == name)
+
+    def allow_input(self, more: int = 0) -> None:
+        """The input goes on into the next step, but cannot run away from a slow framework."""
+        self.limit = self.feed.count + more + 8 * RATE
+
     def consume(self, more: int = 20) -> None:
         """Waits until each group has committed the input so far, and so many further records."""
         count = self.feed.count + more
-        # The input goes on into the next step, but cannot run away from a slow framework.
-        self.limit = count + 8 * RATE
+        self.allow_input(more)
         for it in self.all:
             it.await_offsets(count)
 

@@ -71,8 +71,11 @@ def rust(crate: Path, *flags: str) -> Path:
     return target / "release"
 
 
-def class_path(folder: Path, *sources: Path, profile: str = "") -> str:
-    """Returns the class path with the jars of a folder's pom.xml, and with the compiled sources."""
+def class_path(folder: Path, *sources: Path, profile: str = "", processed: bool = False) -> str:
+    """Returns the class path with the jars of a folder's pom.xml, and with the compiled sources.
+
+    If the sources are `processed`, the annotation processors among the jars run.
+    """
 
     def build(to: Path) -> None:
         goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
@@ -88,7 +91,8 @@ def class_path(folder: Path, *sources: Path, profile: str = "") -> str:
             cwd=folder,
         )
         if sources:
-            run("javac", "-proc:none", "-parameters", "-cp", f"{to}/*", "-d", to, *sources)
+            processing = ["-processorpath", ":".join(map(str, to.glob("*.jar")))] if processed else ["-proc:none"]
+            run("javac", *processing, "-parameters", "-cp", f"{to}/*", "-d", to, *sources)
 
     name = "-".join(["jars", folder.name + profile, *(source.stem for source in sources)])
     built = cached(name, "".join(file.read_text() for file in (folder / "pom.xml", *sources)), build)
