@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Disturbs a cluster under load by real clients, then proves that nothing acknowledged was lost, doubled, torn or shown
-# too early, in the manner of the Jepsen Kafka workload.
+# too early, in the manner of the Jepsen Kafka workload. A fault of one node that comes alone may abort no transaction.
 #
 #   scripts/faults.sh [--seconds N] [--seed S] [--faults LIST] [--binary PATH] [--nodes N] [--pace MS]
 #                     [--patience N] [--target katomic|kafka] [--dir DIR] [--keep] [--lasting [--progress-bound N]]
@@ -73,7 +73,7 @@ fi
 need_java
 need curl "apt-get install curl"
 python=$(python_venv)
-(cd "$COMPAT/python/faults" && "$python" -B -m unittest -q test_checker test_lasting) || die "the checker fails its own tests"
+(cd "$COMPAT/python/faults" && "$python" -B -m unittest -q test_aborts test_checker test_lasting) || die "the checker fails its own tests"
 
 own_cluster faults "seed $seed, with the nodes' disks"
 
@@ -105,10 +105,15 @@ fi
 
 if [ "$target" = kafka ]; then atomic=--no-atomic; else atomic=--atomic; fi
 [[ $target = katomic && ${more[*]:-} != *katomic.feature.level.max=* ]] || order=commit
+case "$target $nodes ${more[*]:-}" in
+  kafka* | "katomic "[12]" "* | *katomic.txn.staging=memory* | *katomic.feature.level.max=[0-4]*) protection=none ;;
+  *katomic.txn.staging=replicated*) protection=log ;;
+  *) protection=standby ;;
+esac
 echo "faults: target $target, $nodes nodes, $seconds s, seed $seed, in $dir"
 "$cluster" --dir "$dir" up --nodes "$nodes" --target "$target" ${binary:+--binary "$binary"} \
   --set replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector ${more[@]+"${more[@]}"}
 # -B keeps byte code out of the tree. Not exec: the trap above takes the cluster down.
 "$python" -B "$COMPAT/python/faults/$driver" --cluster "$dir" --script "$cluster" --nodes "$nodes" \
   --seconds "$seconds" --seed "$seed" --faults "$faults" --patience "$patience" "$atomic" --order "$order" \
-  ${bulk:+--bulk} ${moved:+--moved} ${bound:+--progress-bound "$bound"} "${workloads[@]}"
+  --protection "$protection" ${bulk:+--bulk} ${moved:+--moved} ${bound:+--progress-bound "$bound"} "${workloads[@]}"

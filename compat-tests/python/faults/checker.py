@@ -28,6 +28,7 @@ KINDS = {
     "not together": "a transaction's records and offsets were not visible together",
     "not exactly once": "a record of the source was processed twice, or never",
     "not finished": "what had to be done when all was well again was not",
+    "needless abort": "a fault of one node, with no other beside it, aborted a transaction",
     "node ended": "a node ended by itself",
     "no progress": "a connected majority acknowledged no write within the bound",
     "not repaired": "a node did not catch up, or kept a damaged segment",

@@ -23,10 +23,12 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 import bulk
 import moves
+from aborts import Outcomes, Watch
 from checker import Checker, Final
 from final import FinalReader
 from history import merged
 from nemesis import Cannot, Cluster, Nemesis
+from nodes import Node, wait_until
 from report import Report
 from workload import Workload
 
@@ -50,6 +52,8 @@ ROLES = {
     "http": "own",
 }
 PATIENCE = 120.0
+# By --protection, the leader's gauges that are 1 once an earlier fault is over.
+GAUGES = {"standby": ("katomic_txn_protected", "katomic_txn_standby_ready"), "log": ("katomic_txn_protected",), "none": ()}
 
 
 class Failed(Exception):
@@ -69,12 +73,16 @@ class Run:
         self.bootstrap = self.cluster.call("bootstrap")
         self.not_finished, self.violations = [], []
         self.orders = itertools.cycle(("send", "commit"))
+        self.gauges = GAUGES[options.protection]
+        self.watch = Watch([self.state / f"node-{node}" / "out.log" for node in self.cluster.nodes if self.gauges])
 
     def note(self, *words):
         now = time.monotonic_ns()
         print(now, *words, sep="\t", file=self.log, flush=True)
         if words[0] == "leader-killed":
             self.leader_kills.append(now)
+        elif words[0] == "begin":
+            self.watch.fault_begins(now, words[1])
 
     def create_topics(self):
         admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
@@ -133,11 +141,24 @@ class Run:
         while True:
             stuck = [kind for kind, count in self.progress().items() if count <= before[kind]]
             if not stuck:
-                return time.monotonic() - began
+                took = time.monotonic() - began
+                self.await_protection(what, patience)
+                return took
             if time.monotonic() - began > patience:
                 raise Failed(f"no progress within {patience:.0f} s after {what}: {', '.join(sorted(stuck))}")
             self.cluster.check_alive()
             time.sleep(0.1)
+
+    def is_protected(self):
+        self.cluster.check_alive()
+        leader = self.cluster.leader()
+        return leader and all(Node(self.cluster, leader).gauge(name) == 1 for name in self.gauges)
+
+    def await_protection(self, what, patience):
+        """Waits until the leader says that its crash would abort nothing, so that the next fault comes alone."""
+        if self.gauges and not wait_until(self.is_protected, patience):
+            raise Failed(f"the leader's {' or '.join(self.gauges)} is not 1 within {patience:.0f} s after {what}")
+        self.watch.cluster_is_whole(time.monotonic_ns())
 
     def disturb(self):
         began = time.monotonic()
@@ -249,15 +270,19 @@ class Run:
 Stored = collections.namedtuple("Stored", "first")
 
 
-def verdict(options, final, stored=None):
+def verdict(options, final, stored=None, watch=None):
     """Holds the histories in a directory against the end, if the run came to it; else against what is stored, if that is known."""
     send_order, directory = SEND_ORDER if options.order == "mixed" else (), options.cluster
     checker, report = Checker(options.atomic, send_order, final.first if final else stored), Report()
+    outcomes = Outcomes()
     with contextlib.ExitStack() as stack:
         files = [stack.enter_context(open(path)) for path in sorted(pathlib.Path(directory).glob("history-*.tsv"))]
         for event in merged(files):
             checker.event(*event)
             report.event(*event)
+            outcomes.event(*event)
+    for what in watch.needless(outcomes) if watch else ():
+        checker.faults.add("needless abort", what)
     if stored and not final:
         checker.check_content(Stored(stored))
     faults = checker.finish(final) if final else checker.faults
@@ -291,6 +316,7 @@ def parse():
     parser.add_argument("--faults", default="", help="names, parted by commas; all if none")
     parser.add_argument("--atomic", action=argparse.BooleanOptionalAction, default=True)
     parser.add_argument("--order", choices=("mixed", "commit"), default="mixed", help="of the topics' transactions")
+    parser.add_argument("--protection", choices=GAUGES, default="none", help="what keeps one fault from aborting")
     parser.add_argument("--patience", type=float, default=60, help="how long a client may stand still once all is well")
     parser.add_argument("--progress-bound", type=float, default=15, help="seconds; only for drive_lasting.py")
     parser.add_argument("--bulk", action="store_true", help="add a bulk producer")
@@ -307,6 +333,8 @@ def tell(run, faults, checker, report):
     states = collections.Counter(transaction.state for transaction in checker.transactions.values())
     unknown = states["unknown"] + states["commit"]
     print(f"faults: {dict(sorted(run.done.items()))}")
+    if run.gauges:
+        print(run.watch.summary())
     for fault in faults.told:
         print(fault)
     counts = (
@@ -328,6 +356,7 @@ def main(run_class=Run):
     if options.moved:
         ROLES.update({name: roles + moves.ROLES for name, roles in ROLES.items() if "reader" in roles})
     run, final, broken, stored = run_class(options, commands), None, None, None
+    run.watch.start()
     try:
         run.create_topics()
         run.switch_order()
@@ -346,13 +375,14 @@ def main(run_class=Run):
     finally:
         for workload in run.workloads:
             workload.end()
+        run.watch.stop()
     if broken:
         # Clients may stand still because something is lost: so that is looked for.
         with contextlib.suppress(KafkaException, RuntimeError):
             stored = run.read_stored()
     if final:
         (run.state / "final.json").write_text(json.dumps(final.to_json()))
-    faults, checker, report = verdict(options, final, stored)
+    faults, checker, report = verdict(options, final, stored, run.watch)
     for what in filter(None, [broken, *run.not_finished]):
         faults.add("not finished", what)
     for kind, what in run.violations:

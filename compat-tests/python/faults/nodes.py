@@ -52,11 +52,14 @@ class Node:
         except (OSError, http.client.HTTPException):
             return None
 
+    def gauge(self, name: str) -> int:
+        """Returns a metric, or -1 if the node does not answer."""
+        match = re.search(rf"^{name}(?:\{{.*\}})? (\S+)$", self.request("/metrics") or "", re.MULTILINE)
+        return int(float(match[1])) if match else -1
+
     def applied_index(self) -> int:
         """Returns the last log index that the node itself has applied, or -1 if it does not answer."""
-        metrics = self.request("/metrics") or ""
-        match = re.search(r"^katomic_raft_applied_index(?:\{.*\})? (\S+)$", metrics, re.MULTILINE)
-        return int(float(match[1])) if match else -1
+        return self.gauge("katomic_raft_applied_index")
 
     def clock_offset(self) -> float:
         """Returns by how many seconds the node's clock is ahead, or 0 if the node does not answer.

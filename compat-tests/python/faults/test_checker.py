@@ -242,6 +242,7 @@ class Check(unittest.TestCase):
     def test_every_kind_has_a_test(self):
         tested = " ".join(name for name in dir(self)).replace("_", " ")
         by_driver = {"not finished", "node ended", "no progress", "not repaired", "changed value", "vote without a log"}
+        by_driver.add("needless abort")
         apart = {"not together": "half a transaction stays half"}
         for kind in KINDS.keys() - by_driver:
             self.assertIn(apart.get(kind, kind), tested)
