@@ -39,6 +39,14 @@ func newApplication(t *testing.T, seed string) *application {
 	return &application{t: t, seed: seed, id: id, topics: topics, one: transactional(t, seed, id, deadline)}
 }
 
+// becomeBusy commits enough short transactions for Katomic to keep the next one in memory.
+func (a *application) becomeBusy() {
+	a.t.Helper()
+	for number := range 4 {
+		a.work(fmt.Sprintf("before-%d", number))
+	}
+}
+
 // work returns how many attempts failed.
 func (a *application) work(value string, beforeCommit ...func()) int {
 	a.t.Helper()
@@ -84,9 +92,9 @@ func beforeCommit(t *testing.T, how string) {
 	needsThree(t)
 	restored(t, "main")
 	one := newApplication(t, bootstrap)
-	one.work("before")
+	one.becomeBusy()
 	struck := make(chan error, 1)
-	one.work("inside", func() {
+	failures := one.work("inside", func() {
 		go func() { struck <- runBroker(how, "main", "leader") }()
 		if how == "kill" {
 			must(t, <-struck)
@@ -94,6 +102,9 @@ func beforeCommit(t *testing.T, how string) {
 		}
 	})
 	must(t, <-struck)
+	if strict && failures > 0 {
+		t.Fatal("a leader change aborted a transaction")
+	}
 	one.work("after")
 	one.holds()
 }
@@ -105,10 +116,10 @@ func betweenTxns(t *testing.T, how string) {
 	needsThree(t)
 	restored(t, "main")
 	one := newApplication(t, bootstrap)
-	one.work("before")
+	one.becomeBusy()
 	broker(t, how, "main", "leader")
-	if failures := one.work("first"); strict && how == "stop" && failures > 0 {
-		t.Fatal("a hand-over doomed an idle producer")
+	if failures := one.work("first"); strict && failures > 0 {
+		t.Fatal("a leader change doomed an idle producer")
 	}
 	one.work("after")
 	one.holds()
@@ -122,7 +133,7 @@ func aroundEndTxn(t *testing.T, how, side string) {
 	restored(t, "relayed")
 	relay := newRelay(t)
 	one := newApplication(t, relayed)
-	one.work("before")
+	one.becomeBusy()
 	rule := relay.arm("hold", side, endTxnKey, 1)
 	struck := make(chan error, 1)
 	go func() {
@@ -133,6 +144,9 @@ func aroundEndTxn(t *testing.T, how, side string) {
 	}()
 	failures := one.work("inside")
 	must(t, <-struck)
+	if strict && failures > 0 {
+		t.Fatal("a leader change aborted a transaction")
+	}
 	// It had been executed, so the client must not be told otherwise.
 	if side == "response" && failures > 0 {
 		t.Fatal("a commit that was executed was reported as failed")

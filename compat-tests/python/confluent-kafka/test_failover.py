@@ -74,6 +74,11 @@ class Application:
                 self.recover()
         raise AssertionError("the application cannot go on")
 
+    def become_busy(self):
+        """Katomic keeps the transactions that follow three short ones in memory."""
+        for number in range(4):
+            self.work(f"before-{number}")
+
     def recover(self):
         """Aborts; makes a new producer if the client says that the error is fatal."""
         try:
@@ -100,7 +105,7 @@ def restored(cluster="main"):
 def before_commit(how):
     with restored():
         application = Application()
-        application.work("before")
+        application.become_busy()
         strikes = []
 
         def strike():
@@ -108,8 +113,9 @@ def before_commit(how):
             if how == "kill":
                 strikes[0].join()
 
-        application.work("inside", strike)
+        failures = application.work("inside", strike)
         strikes[0].join()
+        assert not kit.STRICT or failures == 0, "a leader change aborted a transaction"
         application.work("after")
         application.holds()
 
@@ -125,10 +131,10 @@ def test_leader_stopped_before_commit():
 def between_txns(how):
     with restored():
         application = Application()
-        application.work("before")
+        application.become_busy()
         Strike(how).join()
         failures = application.work("first")
-        assert not (kit.STRICT and how == "stop") or failures == 0, "a hand-over doomed an idle producer"
+        assert not kit.STRICT or failures == 0, "a leader change doomed an idle producer"
         application.work("after")
         application.holds()
 
@@ -187,11 +193,12 @@ def test_idle_worker_survives_leader_stop():
 def around_end_txn(relay, how, side):
     with restored("relayed"):
         application = Application(kit.RELAYED)
-        application.work("before")
+        application.become_busy()
         rule = relay.arm("hold", side, kit.END_TXN)
         strike = Strike(how, "relayed", lambda: relay.fired(rule), lambda: relay.ask("cut", rule))
         failures = application.work("inside")
         strike.join()
+        assert not kit.STRICT or failures == 0, "a leader change aborted a transaction"
         # It had been executed, so the client must not be told otherwise.
         assert side == "request" or failures == 0, "a commit that was executed was reported as failed"
         application.work("after")

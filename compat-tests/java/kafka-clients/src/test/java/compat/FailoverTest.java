@@ -83,6 +83,13 @@ class FailoverTest {
             return work(value, () -> {});
         }
 
+        /** Katomic keeps the transactions that follow three short ones in memory. */
+        void becomeBusy() throws Exception {
+            for (int number = 0; number < 4; number++) {
+                work("before-" + number);
+            }
+        }
+
         /** Returns how many attempts failed. */
         int work(String value, Step beforeCommit) throws Exception {
             for (int failures = 0; failures < 4; failures++) {
@@ -132,15 +139,16 @@ class FailoverTest {
     private static void beforeCommit(String how) throws Exception {
         restored("main", () -> {
             try (Application application = new Application(Kit.BOOTSTRAP)) {
-                application.work("before");
+                application.becomeBusy();
                 List<CompletableFuture<Void>> strike = new ArrayList<>();
-                application.work("inside", () -> {
+                int failures = application.work("inside", () -> {
                     strike.add(beside(() -> Kit.broker(how, "main", "leader")));
                     if (how.equals("kill")) {
                         join(strike.get(0));
                     }
                 });
                 join(strike.get(0));
+                assertTrue(!Kit.STRICT || failures == 0, "a leader change aborted a transaction");
                 application.work("after");
                 application.holds();
             }
@@ -160,12 +168,10 @@ class FailoverTest {
     private static void betweenTxns(String how) throws Exception {
         restored("main", () -> {
             try (Application application = new Application(Kit.BOOTSTRAP)) {
-                application.work("before");
+                application.becomeBusy();
                 Kit.broker(how, "main", "leader");
                 int failures = application.work("first");
-                if (Kit.STRICT && how.equals("stop")) {
-                    assertEquals(0, failures, "a hand-over doomed an idle producer");
-                }
+                assertTrue(!Kit.STRICT || failures == 0, "a leader change doomed an idle producer");
                 application.work("after");
                 application.holds();
             }
@@ -186,7 +192,7 @@ class FailoverTest {
         restored("relayed", () -> {
             try (Relay relay = new Relay();
                     Application application = new Application(Kit.RELAYED)) {
-                application.work("before");
+                application.becomeBusy();
                 String rule = relay.hold(side, Relay.END_TXN);
                 CompletableFuture<Void> strike = beside(() -> {
                     relay.fired(rule);
@@ -195,6 +201,7 @@ class FailoverTest {
                 });
                 int failures = application.work("inside");
                 join(strike);
+                assertTrue(!Kit.STRICT || failures == 0, "a leader change aborted a transaction");
                 // It had been executed, so the client must not be told otherwise.
                 if (side.equals("response")) {
                     assertEquals(0, failures, "a commit that was executed was reported as failed");
