@@ -22,7 +22,6 @@ LOSING, ENDING = (CHOSEN, "relay", "micronaut"), ("pekko", "reactor", "parallel"
 ALL = *RECOGNISED, *LOSING, *ENDING
 # The transactional ids of the others.
 IDS = {name: name for name in (*LOSING, *ENDING)} | {"relay": "tx-0"}
-MEMORY = "katomic.txn.staging=memory"
 # Of Java 4, and of older clients.
 ABORTABLE = "TransactionAbortableException", "InvalidPidMappingException"
 # Reactor Kafka can end by this race of its own threads at any time, on any broker.
@@ -130,13 +129,18 @@ def test_a_crash_of_the_leader_disturbs_none(case, size):
 
 
 @mark.long
-def test_without_a_standby_ids_listed_at_run_time_notice_no_crash(case, size):
-    katomic = start(case, MEMORY)
-    copiers, ids = Copiers(case, katomic.bootstrap, ["quarkus", *IDS]), ["quarkus-out", *IDS.values()]
+def test_recognised_and_listed_ids_notice_no_crash_of_all_nodes(case, size):
+    katomic = start(case)
+    copiers, ids = Copiers(case, katomic.bootstrap, ALL), IDS.values()
     change = json.dumps({"upsert": {"katomic.txn.logged.id.prefixes": ",".join(ids)}})
     status, answer = request(katomic.cluster.leader().admin, "PUT /v1/cluster_config", change)
     assert status == 200, answer
-    crash(katomic, copiers, size.control_kills)
+    for _ in range(size.control_kills):
+        copiers.consume()
+        say("killing all nodes")
+        katomic.cluster.kill()
+        katomic.start()
+    copiers.consume()
     assert copiers.differences() == {}
     assert_undisturbed(copiers.all)
     assert {logged(katomic, it) for it in ids} == {"id_prefix"}
@@ -167,7 +171,7 @@ def test_a_rehearsal_shows_what_each_does_with_the_abortable_error(case):
 
 @mark.long
 def test_without_a_standby_camel_is_named_as_stuck_after_a_crash(case):
-    katomic = start(case, MEMORY)
+    katomic = start(case, "katomic.txn.staging=memory")
     copiers = Copiers(case, katomic.bootstrap, [CHOSEN])
     crash(katomic, copiers, 1)
     assert copiers[CHOSEN].process.lines(*ABORTABLE)
