@@ -2,10 +2,11 @@
 
 import json
 
-from harness import COMPAT, ROOT, Node, run, tools
+from harness import COMPAT, ROOT, Cluster, Node, run, tools
 from pytest import mark, param
 
 HERE, TRANSACTIONS = COMPAT / "entries", 600
+pytestmark = [mark.stage("entries"), mark.extended, mark.alone, mark.needs("java", "go", "node")]
 
 
 def java(version):
@@ -26,13 +27,9 @@ CLIENTS = [
 ]
 
 
-@mark.stage("entries")
-@mark.extended
-@mark.alone
-@mark.needs("java", "go", "node")
 @mark.parametrize("client", [param(it, id=it[0], marks=[mark.long] * (it != CLIENTS[0])) for it in CLIENTS])
 def test_a_transaction_takes_the_documented_entries(client, case):
-    (name, reason, command), node = client, Node(case).start()
+    (name, reason, command), node = client, Cluster(case).start().await_standby()
     row = next(line for line in (ROOT / "docs/compatibility.md").read_text().splitlines() if f"| {name}" in line)
     expected = int(row.split("|")[4].split()[0].rstrip(",;")) * TRANSACTIONS
     node.cli("topic", "create", "entries")
@@ -41,3 +38,15 @@ def test_a_transaction_takes_the_documented_entries(client, case):
     assert expected <= node.metric("katomic_txn_raft_entries_total") <= expected + TRANSACTIONS // 20
     assert json.loads(node.cli("txn", "describe", "counted", "--json"))[0].get("logged") == reason
     assert not reason or node.metric(f'katomic_txn_logged_reasons_total{{reason="{reason}"}}') == TRANSACTIONS
+
+
+@mark.long
+@mark.parametrize(("mode", "reason"), [("dev", None), ("production", "no_standby")])
+def test_a_single_node_logs_a_busy_producers_transactions_only_in_production(mode, reason, case):
+    node = Node(case)
+    node.flags = ["--mode", mode]
+    node.start().cli("topic", "create", "entries")
+    run(*java("4.4"), node.kafka, "counted", TRANSACTIONS, cwd=HERE, seconds=300)
+    expected = (2 if reason else 1) * TRANSACTIONS
+    assert expected <= node.metric("katomic_txn_raft_entries_total") <= expected + TRANSACTIONS // 20
+    assert json.loads(node.cli("txn", "describe", "counted", "--json"))[0].get("logged") == reason
