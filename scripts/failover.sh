@@ -6,7 +6,7 @@
 #
 # The last line is `failover: PASS ...` or `failover: FAIL ...`: p99 below 3 s from the end of kill -9 to a write that began
 # later; over a transfer the longest time between two acknowledgements below 0.3 s (for transactions 1.5 s: librdkafka waits
-# half a second before it looks for another coordinator); and no write that fails over a transfer.
+# half a second before it looks for another coordinator); no write that fails over a transfer; and no aborted transaction.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
 

@@ -234,7 +234,8 @@ def judge(run, verdicts, broken):
         if "restartable" in run.options.modes:
             fences = sum(log.read_text(errors="replace").count("restartable_id_fenced") for log in run.state.glob("node-*/out.log"))
             print(f"restartable: leaders fenced {fences} producers")
-            problems += ["restartable: no producer was ever fenced"] * (not fences and complete(run.options))
+            # A fence needs the loss of the standby, at a time when the producer is busy.
+            problems += ["restartable: no producer was ever fenced"] * (not fences and run.faults["kill-all"] >= 5)
         if not troubles or not sum(run.faults.values()):
             problems.append("nothing was disturbed")
         if complete(run.options):

@@ -91,9 +91,11 @@ class Application(abc.ABC):
         return ""
 
     def limit_aborts(self, aborts: list[str]) -> None:
-        """Takes a log line for each abort. A crash may abort one transaction of a busy producer, a stop none."""
+        """Takes a log line for each abort. Only a crash without a standby may abort one transaction."""
         if self.plan.planned and aborts:
             raise Failure(f"a planned restart aborted a transaction: {aborts[0]}")
+        if self.plan.target == "katomic" and self.plan.nodes > 1 and aborts:
+            raise Failure(f"a kill of the leader aborted a transaction: {aborts[0]}")
         if len(aborts) > self.restarts_begun:
             raise Failure(f"{self.restarts_begun} kills aborted {len(aborts)} transactions: {aborts[-1]}")
 

@@ -1,4 +1,4 @@
-"""The fan-out worker, a busy plain producer: a crash may abort one transaction, a planned restart may not."""
+"""The fan-out worker, a busy plain producer: only the crash of a single node may abort a transaction."""
 
 from application import APPS, Application
 from harness import Process, tools

@@ -1,4 +1,4 @@
-"""Spring Kafka's transactional listener: no dead letter, no rollback at a planned restart, at most one at a kill."""
+"""Spring Kafka's transactional listener: no dead letter, and a rollback only at the kill of a single node."""
 
 from collections.abc import Callable
 

@@ -24,7 +24,7 @@ EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 # This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
-# reads from followers, stuck producer or damage that lasts. promtool's tests alone show these.
+# reads from followers, stuck producer, lost transaction or damage that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
@@ -32,7 +32,7 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicStoreMissingRecords", "KatomicLinkFallingBehind", "KatomicLinkOffsetsOld", "KatomicLinkStopped",
              "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged",
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
-             "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicFollowerStale",
+             "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
              "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader"}
 
 began = time.monotonic()
@@ -350,8 +350,8 @@ class Day:
             self.well()
         written, failed, aborted = (now - then for now, then in zip(self.transactions(), before))
         say(f"rolling restart: {written} transactions committed, {failed} failed, {aborted} aborted and run again by the client")
-        if failed or not written:
-            self.fail("transactions failed over a rolling restart" if failed else "nothing was committed over a rolling restart")
+        if failed or aborted or not written:
+            self.fail("transactions failed over a rolling restart" if written else "nothing was committed over a rolling restart")
 
     def transactions(self):
         writer = next(writer for writer in self.writers if writer.transactional)

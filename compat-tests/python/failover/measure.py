@@ -141,6 +141,8 @@ def main():
             bad.append(f"{name} stood still 3 s or more")
     if failed_by_transfer:
         bad.append(f"{failed_by_transfer} writes failed over planned transfers")
+    if aborted := sum(len(w.aborted) for w in writers):
+        bad.append(f"{aborted} transactions were aborted")
     failed = [text for w in writers for text in w.failed + w.aborted]
     for text in sorted(set(failed)):
         print(f"told {failed.count(text)} x {text}")

@@ -224,7 +224,7 @@ def check_large(bootstrap: str, records: int) -> None:
         raise Failure(f"{count} of {records} records are there")
 
 
-def check_small(bootstrap: str, writer: SmallWriter, kills: int) -> None:
+def check_small(bootstrap: str, writer: SmallWriter, aborts_max: int) -> None:
     values = (message.value() or b"" for message in read_all(bootstrap, writer.topic, range(1)))
     stored = [value for value in values if value.startswith(b"small")]
     gap, at = writer.worst_gap()
@@ -234,9 +234,8 @@ def check_small(bootstrap: str, writer: SmallWriter, kills: int) -> None:
     )
     if stored != writer.committed:
         raise Failure(f"{writer.topic}/0 has {len(stored)} small records that differ from the committed ones")
-    # A crash may abort the one transaction that a busy producer has in the leader's memory.
-    if writer.aborted > kills:
-        raise Failure(f"{writer.aborted} small transactions to {writer.topic} were aborted by {kills} kills")
+    if writer.aborted > aborts_max:
+        raise Failure(f"{writer.aborted} small transactions to {writer.topic} were aborted")
 
 
 @mark.stage("large-transaction", gib=(4.0, 0.25), nodes=3, batch_kib=512, resident_mib=1024, kills=1)
@@ -263,7 +262,8 @@ def test_it_commits_whole_and_in_bounded_memory(case, size):
         for task in tasks:
             task.result()
     for writer in writers:
-        check_small(cluster.bootstrap, writer, size.kills)
+        # A single node has no standby, so its crash may abort the transaction that a busy producer has in memory.
+        check_small(cluster.bootstrap, writer, size.kills if size.nodes == 1 else 0)
     cluster.sample_memory()
     if not all(0 < peak < size.resident_mib for peak in cluster.peak_mib.values()):
         raise Failure(f"peak resident memory is {cluster.memory()} MiB, and the limit is {size.resident_mib}")

@@ -22,7 +22,7 @@ public final class Soak {
     static final List<String> TOPICS = List.of("soak-a", "soak-b");
     static final int PARTITIONS = 4;
     static final int TRANSACTION_TIMEOUT_MS = 10_000;
-    /** A killed leader costs seconds, and each id an abort: one that stands still for this long and four paces is stuck. */
+    /** A killed leader costs seconds: an id that stands still for this long and four paces is stuck. */
     private static final double STUCK_SECONDS = 60;
     private static final long JOIN_MS = 90_000;
 
