@@ -21,8 +21,10 @@ ONE_NODE = re.compile(
     r"|cut-one-link|cut-clients-from-leader|transfer|replace|revert-disk|(clock|restart)-days-(ahead|behind)"
 )
 LOST = {"leader_lost", "restartable_id_fenced"}
-# These can also follow a timeout or an expelled member, which a log then names too.
+# These can also follow a timeout or an expelled member, which a log then names too. And a deposed leader logs
+# `entry_lost` for a transaction that goes on under its successor. So they count only with the abortable error.
 UNEXPLAINED = {"aborted_under_earlier_leader", "entry_lost"}
+ABORTABLE = {"TransactionAbortableException", "InvalidPidMappingException", "UNKNOWN_PRODUCER_ID"}
 # The client ended the transaction by its own choice or clock.
 CLIENTS_OWN = re.compile(r"wanted|left|.*Timeout.*|.*TIMED_OUT.*")
 LOG_LINE = re.compile(r'the broker aborted a transaction.* transactional_id="(.*?)" cause="(\w+)"')
@@ -137,7 +139,7 @@ class Watch:
             lines = [line for line in self.logged if line.name == it.name]
             causes = {line.cause for line in lines if line.span.overlaps(during)}
             is_explained = any(line.span.overlaps(lately) for line in lines if line.cause not in UNEXPLAINED)
-            blamed = causes & (LOST if is_explained else LOST | UNEXPLAINED)
+            blamed = causes & (LOST | UNEXPLAINED if it.why in ABORTABLE and not is_explained else LOST)
             if blamed and not any(span.overlaps(lately) for span in self.excused):
                 yield f"{it.name} {it.number} got {it.why} at {it.span.ended}; the cause: {', '.join(sorted(blamed))}"
 

@@ -53,6 +53,10 @@ class AbortsTest(unittest.TestCase):
         self.assertEqual(blamed(lines=[inherited]), 1)
         self.assertEqual(blamed(lines=[(21, "p", "member_expelled"), inherited]), 0)
 
+    def test_a_deposed_leaders_line_is_not_blamed_for_a_client_that_gave_up(self):
+        self.assertEqual(blamed(lines=[(29, "p", "entry_lost")]), 1)
+        self.assertEqual(blamed(lines=[(29, "p", "entry_lost")], why="NOT_COORDINATOR"), 0)
+
     def test_whole_lines_are_read_from_the_logs(self):
         with tempfile.TemporaryDirectory() as folder:
             log = pathlib.Path(folder, "out.log")
