@@ -164,7 +164,7 @@ impl Leader {
             Purpose::PendingEndTxn(id) => self.follow_end(cx, &id, ticket, None),
             Purpose::Begin(id) => self.transaction_handler().begin_failed(cx, &id, Refusal::NotLeader),
             Purpose::Step(id) => {
-                let after = self.stage_handler().step_lost(cx, &id, ticket, Refusal::NotLeader);
+                let after = self.stage_handler().step_discarded(cx, &id, ticket);
                 self.follow_step(cx, &id, after);
             }
             Purpose::Expire => self.expiry.expired(cx, &mut self.transactions, false),

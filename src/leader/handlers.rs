@@ -3,6 +3,7 @@
 //! A handler lives for one call. It may build a lower handler from its own fields, and never calls a higher one:
 //!
 //! ```text
+//! StagingHandler     ──► TransactionHandler
 //! TransactionHandler ──► StageHandler, FlushHandler
 //! FusedCommitHandler ──► OutboxHandler, FlushHandler
 //! ProduceHandler     ──► OutboxHandler
@@ -19,6 +20,7 @@ use super::outbox::commit::FusedCommitHandler;
 use super::outbox::flush::FlushHandler;
 use super::produce::ProduceHandler;
 use super::produce::atomic::AtomicHandler;
+use super::staging::StagingHandler;
 use super::transactions::queue::TransactionHandler;
 use super::transactions::stages::StageHandler;
 
@@ -45,6 +47,10 @@ impl Leader {
             queues: &self.queues,
             settings: &self.settings,
         }
+    }
+
+    pub(crate) fn staging_handler(&mut self) -> StagingHandler<'_> {
+        StagingHandler { role: self.role, handler: self.transaction_handler() }
     }
 
     pub(super) fn produce_handler(&mut self) -> ProduceHandler<'_> {

@@ -39,6 +39,7 @@ pub(crate) mod queues;
 mod reports;
 pub mod request;
 mod settings;
+mod staging;
 mod stats;
 pub mod transactions;
 

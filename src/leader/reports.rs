@@ -7,11 +7,10 @@ use super::cleanup::expiry::budgets::{Pressure, Usage};
 use super::groups::timers::ExpiredMember;
 use super::outbox::OutboxStats;
 use super::transactions::aborts::AbortCause;
-use super::transactions::logged::LoggedReason;
 use super::transactions::placement::StagingStats;
-use super::{Action, Cover, EventContext, Exposure, GroupCounts, Leader, LeaderStats, Role, StandbyChange};
+use super::{GroupCounts, Leader, LeaderStats, Role};
 use crate::state::Machine;
-use crate::types::{Now, Refusal, TopicPartition};
+use crate::types::{Refusal, TopicPartition};
 
 impl Leader {
     /// Returns the metric values of every group that has members or a generation.
@@ -43,11 +42,6 @@ impl Leader {
         self.transactions.staging_stats()
     }
 
-    /// Returns why the last commit of this id in this term was logged, if it was.
-    pub(crate) fn logged_reason(&self, id: &str) -> Option<LoggedReason> {
-        self.transactions.logged_reason(id)
-    }
-
     /// Takes the aborts, each with its transactional id, and the members that expired since the last call.
     pub(crate) fn take_events(&mut self) -> (Vec<(Arc<str>, AbortCause)>, Vec<ExpiredMember>) {
         (self.transactions.take_aborts(), self.groups.take_expired_members())
@@ -61,32 +55,6 @@ impl Leader {
     /// Returns the partitions that have too many aborted transactions, for the sequencer to update.
     pub(crate) fn crowded(&mut self) -> &mut BTreeSet<TopicPartition> {
         &mut self.transactions.crowded
-    }
-
-    /// Returns the changes for the standby, for the sequencer to take. Returns `None` unless this term has a standby.
-    pub(crate) fn standby_changes(&mut self) -> Option<&mut Vec<StandbyChange>> {
-        self.transactions.standby_changes()
-    }
-
-    /// Sends the responses that waited until a majority held the standby's messages up to `number`.
-    pub(crate) fn standby_held(&mut self, machine: &Machine, now: Now, number: u64) -> Vec<Action> {
-        let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        self.transaction_handler().standby_held(&mut cx, number);
-        cx.out
-    }
-
-    /// Tells the leader how many voters hold its standby. Call it when a term has started, and periodically.
-    pub(crate) fn follow_cover(&mut self, machine: &Machine, now: Now, cover: Cover) -> Vec<Action> {
-        let Role::Leading(term) = self.role else { return Vec::new() };
-        let mut cx = EventContext { machine, now, term, out: Vec::new() };
-        self.stage_handler().follow_cover(&mut cx, cover);
-        cx.out
-    }
-
-    /// Returns what a crash of this leader would do to its transactions.
-    pub(crate) fn exposure(&self) -> Exposure {
-        self.transactions.exposure()
     }
 
     /// Gives the next commit of this id in this term the abortable error.

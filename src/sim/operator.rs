@@ -40,11 +40,17 @@ const RULES: &str = "katomic.leader.default.security.";
 const REPLICAS: &str = "katomic.declared.replicas";
 
 const WITHIN_MS: u64 = 60_000;
+/// A leader needs up to this long to miss a follower, and to log its transactions.
+const OVERLAP_US: u64 = 2_000_000;
 
 struct Simulated {
     world: World,
     store: FaultyStore,
     copy: Option<FaultyStore>,
+    /// When a node was last stopped.
+    stopped_us: Option<u64>,
+    /// Nodes have gone down at about the same time, or the leader has while it was not protected.
+    may_lose: bool,
 }
 
 /// Plays a walk, with the delays and the load of a seed. Panics if it fails.
@@ -64,7 +70,7 @@ pub fn run(seed: u64, plan: &Plan, is_verbose: bool) -> Summary {
         kept_ms: kept_ms(seed),
     });
     (world.voters, world.restarts_nodes) = (plan.nodes, false);
-    let mut cluster = Simulated { world, store: FaultyStore::new(), copy: None };
+    let mut cluster = Simulated { world, store: FaultyStore::new(), copy: None, stopped_us: None, may_lose: false };
     cluster.note(&format!("{plan:?}"));
     walk::play(&mut cluster, plan);
     Summary::of(&cluster.world)
@@ -160,9 +166,14 @@ impl Cluster for Simulated {
         let is_current =
             |log: &Log| log.read(|machine| machine.applied()).is_some_and(|(index, _)| index.0 + 1 >= committed);
         self.until("a node is ready", |world| world.serving().is_some() && world.with(node, is_current) == Some(true));
+        let standby = self.at_leader(simulation::standby);
+        assert!(self.may_lose || standby.lost + standby.aborts == 0, "one fault lost a transaction: {standby:?}");
     }
 
     fn stop(&mut self, node: usize, is_clean: bool) {
+        let overlaps = self.stopped_us.replace(self.world.now_us).is_some_and(|at| self.world.now_us < at + OVERLAP_US);
+        let is_exposed = |log: &Log| log.serving().is_some() && !simulation::standby(log).is_protected;
+        self.may_lose |= overlaps || self.world.with(node, is_exposed) == Some(true);
         if is_clean {
             strike(&mut self.world, Fault::Stop(node));
             self.until("a node stops", |world| world.places[node].node.is_none());

@@ -5,7 +5,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::client::{Client, Writer, batch};
 use super::fetching::read_all;
-use super::harness::{Broker, Cluster, until};
+use super::harness::{Broker, Cluster, Node, until};
 use super::members;
 use super::transactions::{Producer, transactional_id};
 
@@ -128,6 +128,23 @@ fn a_crash_aborts_only_the_transaction_staged_in_memory_and_logs_the_cause() {
         broker.log().lines().any(names_it)
     });
     assert_eq!(broker.metric("katomic_txn_broker_aborts_total{cause=\"leader_lost\"}"), Some(1.0));
+}
+
+#[test]
+fn a_crash_of_a_single_production_node_aborts_no_transaction() {
+    let Some(mut broker) = Node::serve().flags("--mode production").start_own() else { return };
+    let (warm, topic) = (broker.topic(1), broker.topic(1));
+    let mut producer = Producer::new(&broker, JAVA, &transactional_id());
+    for _ in 0..10 {
+        send(&mut producer, &warm, "busy");
+        commit(&mut producer);
+    }
+    assert_eq!(broker.metric("katomic_txn_logged_reasons_total{reason=\"no_standby\"}"), Some(10.0));
+    send(&mut producer, &topic, "open");
+    broker.restart();
+    producer.client = broker.connect().introduced(JAVA);
+    commit(&mut producer);
+    assert_eq!(values(&mut broker.connect(), &topic), ["open"]);
 }
 
 #[test]

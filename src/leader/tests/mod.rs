@@ -28,6 +28,7 @@ fn leader_scripts_match_their_golden_output() {
         "replicated",
         "restartable",
         "send_order",
+        "standby",
         "atomic",
         "rounds",
         "init",
@@ -47,6 +48,19 @@ fn leader_scripts_match_their_golden_output() {
             Box::new(move |command| player.play(command))
         });
     }
+}
+
+#[test]
+fn a_transaction_that_does_not_fit_into_the_standby_moves_to_the_log_and_a_small_one_stays() {
+    let mut player = player::Player::new();
+    player.play("quietly staging auto; restart; apply all; topic a 1; init t; init u; apply all");
+    player.play("quietly standby incomplete; apply all; standby complete; busy t; busy u");
+    let body = "x".repeat(crate::config::limits::STANDBY_BYTES_MAX * 2 / 5);
+    let mut moves = |command: String| player.play(&command).contains("propose");
+    assert_eq!([0, 1, 2].map(|at| moves(format!("produce t 0/3 a-0:{at}+1={body}"))), [false, false, true]);
+    assert!(!moves("produce u 1/3 a-0:0+1".to_owned()));
+    assert_eq!(player.play("apply all").matches("staged").count(), 3);
+    assert!(player.play("standby sent").ends_with("drop t\n"));
 }
 
 /// A leader with one topic whose batches may be larger than an entry.

@@ -86,7 +86,7 @@ impl AbortCause {
     pub(crate) fn remedy(self) -> &'static str {
         match self {
             Self::LeaderLost => {
-                "run the transaction again; to outlast any crash, list its id in katomic.txn.logged.id.prefixes"
+                "run the transaction again, or use auto staging and list its id in katomic.txn.logged.id.prefixes"
             }
             Self::Inherited => "run the transaction again; the earlier leader crashed, or its log names the cause",
             Self::TimedOut => "commit sooner, or raise the producer's transaction.timeout.ms",

@@ -30,14 +30,17 @@ impl TransactionHandler<'_> {
         self.run_queue(cx, id);
     }
 
-    /// Handles a marker that was discarded or refused. Aborts the transaction if part of it was acknowledged; otherwise
-    /// it never began, or goes on as a logged one after an early Add request.
+    /// Handles a marker that was discarded or refused. If part of the transaction was acknowledged, it moves to the
+    /// log or, without a standby, is aborted. Otherwise it never began, or goes on as a logged one after an early Add.
     pub fn begin_failed(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) {
         if let Some(stage) = self.transactions.entry(id).stage.as_deref_mut() {
             stage.begin = Begin::Absent;
             stage.acks.drain(..).for_each(|ack| cx.reply(ack.token, Response::Refused(refusal)));
-            // A stage with steps was aborted meanwhile, and the log gets that abort.
-            if stage.acknowledged || stage.steps.is_some() {
+            if stage.acknowledged && stage.streamed.is_some() {
+                // It began as TV2, so its grant and the standby cover it until the log has it.
+                self.stage_handler().promote(cx, id);
+            } else if stage.acknowledged || stage.steps.is_some() {
+                // A stage with steps was aborted meanwhile, and the log gets that abort.
                 self.stage_handler().abort_stage(cx, id, AbortCause::EntryLost);
             } else {
                 let aborted = stage.aborted;

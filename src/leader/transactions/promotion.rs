@@ -39,9 +39,18 @@ impl TransactionHandler<'_> {
 
 impl StageHandler<'_> {
     /// Promotes the stages that are old or whose client is silent. Requests do not move the timer, so it is reset here.
+    /// The same timer repeats a refused step.
     pub(super) fn promote_silent(&mut self, cx: &mut EventContext<'_>) {
         let now_ms = cx.now.mono_ms;
         while let Some(id) = self.transactions.take_due_promotion(now_ms) {
+            if self.transactions.live(&id).and_then(|stage| stage.steps.as_ref()).is_some_and(|steps| steps.is_refused)
+            {
+                self.write_step(cx, &id);
+            }
+            // A client that waits for the standby is not silent.
+            if self.transactions.live(&id).is_some_and(|stage| stage.streamed.is_some() && !stage.acks.is_empty()) {
+                self.transactions.note_active(&id, now_ms);
+            }
             let Some(due_ms) = self.transactions.live(&id).and_then(|stage| self.transactions.promotion_ms(stage))
             else {
                 continue;

@@ -138,7 +138,7 @@ impl TransactionHandler<'_> {
         }
     }
 
-    pub(super) fn stage_handler(&mut self) -> StageHandler<'_> {
+    pub fn stage_handler(&mut self) -> StageHandler<'_> {
         StageHandler {
             transactions: self.transactions,
             proposals: self.proposals,

@@ -25,6 +25,9 @@ use crate::leader::{EventContext, Ticket};
 use crate::state::command::{AppendStep, Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
 
+/// The pause before a refused step of a move is proposed again.
+const REPEAT_AFTER_MS: u64 = 20;
+
 /// What must follow the result of a step.
 #[must_use]
 pub(in crate::leader) enum AfterStep {
@@ -162,6 +165,9 @@ impl StageHandler<'_> {
         let level = cx.machine.feature_level();
         // At feature level 0 a step must name the index of the first one.
         let may_overlap = stage.is_live() && level >= FeatureLevel::RESTARTS;
+        if let Some((command, ticket)) = stage.steps.as_mut().and_then(Steps::take_refused) {
+            *ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
+        }
         while let Some(steps) = stage.steps.as_mut().filter(|steps| steps.is_due(may_overlap)) {
             let (stamped, waiters) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
             let Some(mut stamped) = stamped else {
@@ -173,6 +179,7 @@ impl StageHandler<'_> {
             self.stats.duplicates += deduplicate_step(cx, &mut stamped.step.batches, &mut stage.logged_keys);
             steps.note_proposed(&stamped.step.batches);
             let command = step_command(level, stamped, waiters.parts.len());
+            steps.repeatable = stage.streamed.is_some().then(|| Box::new(command.clone()));
             let ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
             steps.note_in_flight(ticket, waiters);
         }
@@ -210,14 +217,20 @@ impl StageHandler<'_> {
         AfterStep::Continue(Fetches::retry_if(abort_is_logged && self.transactions.free_aborted_offsets(id)))
     }
 
+    /// Handles a step that never reached the log. Raft refuses proposals for a moment after a pause of the leader. That
+    /// must not abort a transaction which the standby protects, so the step of its move is proposed again.
+    pub fn step_discarded(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) -> AfterStep {
+        let stage = self.transactions.stage_of_step(id, ticket).filter(|stage| stage.is_live());
+        let Some(steps) = stage.and_then(|stage| stage.steps.as_mut()).filter(|it| it.repeatable.is_some()) else {
+            return self.step_lost(cx, id, ticket, Refusal::NotLeader);
+        };
+        steps.is_refused = true;
+        self.transactions.check_promotion_at(id, cx.now.mono_ms + REPEAT_AFTER_MS);
+        AfterStep::Nothing
+    }
+
     /// Handles a step that was discarded or refused. Replicas refuse the later steps in flight too, by their numbers.
-    pub fn step_lost(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        id: &Arc<str>,
-        ticket: Ticket,
-        refusal: Refusal,
-    ) -> AfterStep {
+    fn step_lost(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket, refusal: Refusal) -> AfterStep {
         let Some(steps) = self.transactions.stage_of_step(id, ticket).and_then(|stage| stage.steps.as_mut()) else {
             return AfterStep::Nothing;
         };

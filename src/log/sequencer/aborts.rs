@@ -11,7 +11,7 @@ use crate::leader::{AbortCause, Leader, LoggedReason, StagingStats};
 use crate::state::Machine;
 use crate::types::Refusal;
 
-/// Lines within one window. Two crashes can abort one transaction of each busy producer at once, and each should be named.
+/// Lines within one window. A power cut aborts a transaction of each busy producer, and each should be named.
 const LINES_PER_WINDOW: u32 = 200;
 const WINDOW_MS: u64 = 10_000;
 

@@ -343,7 +343,7 @@ impl Sequencer {
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
         let mut actions = state.leader.start_term(machine, leading, now, newest);
         let cover = self.cover(state, machine.feature_level(), leading);
-        actions.extend(state.leader.follow_cover(machine, now, cover));
+        actions.extend(state.leader.staging_handler().follow_cover(machine, now, cover));
         self.execute(state, machine, now, actions);
     }
 

@@ -25,7 +25,7 @@ impl Sequencer {
     }
 
     pub(in crate::log) fn logged_reason(&self, transactional_id: &str) -> Option<LoggedReason> {
-        self.state.lock().leader.logged_reason(transactional_id)
+        self.state.lock().leader.staging_handler().logged_reason(transactional_id)
     }
 
     pub(in crate::log) fn budgets(&self) -> (Vec<Usage>, Pressure) {

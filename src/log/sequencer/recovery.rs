@@ -104,7 +104,8 @@ impl Sequencer {
         if recovery.term != Some(term) {
             return Vec::new();
         }
-        let settled = leader.recover((&self.replica.read(), self.clock.now(), term), &recovery.ids, kept);
+        let settled =
+            leader.staging_handler().recover((&self.replica.read(), self.clock.now(), term), &recovery.ids, kept);
         recovery.found = Some(settled.transactions);
         settled.commands
     }

@@ -47,7 +47,7 @@ impl StandbyStatus {
 impl Sequencer {
     /// Passes the leader's changes to the standby. It is part of every event.
     pub(super) fn stream_changes(self: &Arc<Self>, state: &mut State, machine: &Machine, now: Now) {
-        while let (Some(term), Some(changes)) = (state.term, state.leader.standby_changes()) {
+        while let (Some(term), Some(changes)) = (state.term, state.leader.staging_handler().standby_changes()) {
             if state.streaming.term.replace(term) != Some(term) {
                 self.standbys.begin(term);
             }
@@ -55,7 +55,7 @@ impl Sequencer {
                 return;
             }
             let Some(held) = self.standbys.send(term, changes.drain(..)) else { return };
-            let actions = state.leader.standby_held(machine, now, held);
+            let actions = state.leader.staging_handler().standby_held(machine, now, held);
             self.execute(state, machine, now, actions);
         }
     }
@@ -65,7 +65,7 @@ impl Sequencer {
         let Some(held) = self.standbys.acknowledged(of, number) else { return };
         let mut state = self.state.lock();
         if state.term == Some(of.term) {
-            self.event(&mut state, |leader, machine, now| leader.standby_held(machine, now, held));
+            self.event(&mut state, |leader, machine, now| leader.staging_handler().standby_held(machine, now, held));
         }
     }
 
@@ -77,7 +77,7 @@ impl Sequencer {
         recovered.into_iter().for_each(|term| self.standbys.free_before(term));
         let term = state.term.filter(|_| !state.stopping)?;
         let cover = self.cover(state, self.feature_level(), term);
-        self.event(state, |leader, machine, now| leader.follow_cover(machine, now, cover));
+        self.event(state, |leader, machine, now| leader.staging_handler().follow_cover(machine, now, cover));
         self.log_exposure(state, term);
         state.streaming.term.filter(|streamed| *streamed == term)
     }
@@ -90,7 +90,7 @@ impl Sequencer {
     }
 
     fn log_exposure(&self, state: &mut State, term: Term) {
-        let (exposure, logged) = (state.leader.exposure(), &mut state.streaming.logged);
+        let (exposure, logged) = (state.leader.staging_handler().exposure(), &mut state.streaming.logged);
         let was_complete = logged.replace(exposure) == Some(Exposure::Standby);
         if was_complete != (exposure == Exposure::Standby) {
             let holders = self.standbys.holders(term).0;
@@ -121,9 +121,9 @@ impl Sequencer {
     }
 
     pub(in crate::log) fn standby_status(&self) -> StandbyStatus {
-        let state = self.state.lock();
+        let state = &mut *self.state.lock();
         StandbyStatus {
-            exposure: state.term.map(|_| state.leader.exposure()),
+            exposure: state.term.map(|_| state.leader.staging_handler().exposure()),
             holders: state.term.map(|term| self.standbys.holders(term).0).unwrap_or_default(),
             bytes: self.standbys.bytes(),
             recovered: state.recovery.recovered,

@@ -38,6 +38,7 @@ mod repair;
 mod samples;
 mod send_order;
 mod space;
+mod standby;
 mod suite;
 
 use gate::GateDisk;

@@ -147,10 +147,10 @@ fn a_commit_of_many_bytes_waits_for_its_turn_and_stays_one_entry() {
     }
     let entries = |stage: &Stage| stage.world.with(0, |log| log.leader_stats().raft_entries).expect("it runs");
     let before = entries(&stage);
-    stage.congest(2);
     stage.stage(conn, "x", pair, at, (0, 1), true);
     let (large, _) = stage.batch("x", pair, at, (1, 1), true);
     stage.must(conn, enlarged(large, 700_000));
+    stage.congest(2);
     let (commit, other) = (stage.send(conn, end("x", pair, true, true)), stage.open(0));
     let small = stage.send_bytes(other, 0);
     assert!(is_written(stage.answer(small).as_ref()), "a later small write passes the commit");

@@ -19,8 +19,8 @@
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3, 14 from level 4 and 15 from level 5, each if it
-//! has something to add.
+//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3, 14 from level 4 and 15 from level 5, each if
+//! it has something to add.
 //! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
 //! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
 //! levels: format 5 if logged transactions are in use, otherwise format 4.

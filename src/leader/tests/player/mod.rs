@@ -30,7 +30,7 @@
 //! quietly COMMAND; COMMAND …          runs the commands without output
 //! ```
 //!
-//! The log, time and leadership. The first node is A; see also `nodes`.
+//! The log, time and leadership. The first node is A; see also `nodes` and `standby`.
 //!
 //! ```text
 //! apply [all]             applies the oldest proposal, or all until none is left
@@ -73,13 +73,14 @@ mod nodes;
 mod requests;
 mod setup;
 mod shown;
+mod standby;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write as _;
 
 use super::super::request::*;
 use super::super::transactions::placement::StagingStats;
-use super::super::{Action, Leader, LeaderSettings, StagingSettings, Ticket};
+use super::super::{Action, Leader, LeaderSettings, StagingSettings, StandbyChange, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Appended, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, Refusal, Term, TopicId};
@@ -129,6 +130,8 @@ pub struct Player {
     cut_off: bool,
     shows_group_entries: bool,
     held: Vec<(Token, Response)>,
+    /// The messages of the standby that were shown.
+    streamed: Vec<StandbyChange>,
 }
 
 impl Player {
@@ -154,6 +157,7 @@ impl Player {
             cut_off: false,
             shows_group_entries: false,
             held: Vec::new(),
+            streamed: Vec::new(),
         };
         player.start_term();
         player
@@ -295,6 +299,7 @@ impl Player {
                 let actions = self.hand_over();
                 return self.carry_out(actions);
             }
+            "standby" => return self.play_standby(&words),
             "deposed" => return self.depose(),
             "flood" => {
                 let (_, repeated) = command.split_once(words[1]).expect("a command to repeat");

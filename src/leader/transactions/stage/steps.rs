@@ -8,7 +8,7 @@ use crate::leader::Ticket;
 use crate::leader::request::{Acked, Response, Token};
 use crate::leader::transactions::stage::StagedOffset;
 use crate::state::command::{
-    Batch, Chunks, MemberOffsets, ProduceOutcome, StagedOffsets, StagingMember, StampedStep, TxnStep,
+    Batch, Chunks, Command, MemberOffsets, ProduceOutcome, StagedOffsets, StagingMember, StampedStep, TxnStep,
 };
 use crate::state::transactions::chunks_crc;
 use crate::types::{LogIndex, ProducerIdAndEpoch, Refusal, TopicPartition};
@@ -84,6 +84,10 @@ pub(in crate::leader) struct Steps {
     pub promoting: bool,
     /// The steps in flight, in log order.
     in_flight: VecDeque<(Ticket, Waiters)>,
+    /// A copy of the step in flight, while a stage moves from the standby to the log.
+    pub repeatable: Option<Box<Command>>,
+    /// Raft has refused that step. It still counts as in flight, and is proposed again.
+    pub is_refused: bool,
     /// A step in flight timed out.
     pub unknown: bool,
     /// Why a step was lost. The stage is reset to the log's state once no other step is in flight.
@@ -282,6 +286,13 @@ impl Steps {
         all.find(|(token, _)| *token == wanted).map(|(_, response)| response)
     }
 
+    /// Returns the refused step, and the place for the ticket of its next proposal.
+    pub fn take_refused(&mut self) -> Option<(Command, &mut Ticket)> {
+        let step = self.repeatable.as_deref().filter(|_| std::mem::take(&mut self.is_refused))?;
+        self.unknown = false;
+        self.in_flight.front_mut().map(|(ticket, _)| (step.clone(), ticket))
+    }
+
     /// Returns whether this step is in flight.
     pub fn has(&self, ticket: Ticket) -> bool {
         self.in_flight.iter().any(|(other, _)| *other == ticket)
@@ -292,6 +303,7 @@ impl Steps {
         let at = self.in_flight.iter().position(|(other, _)| *other == ticket);
         let ended = at.and_then(|at| self.in_flight.remove(at));
         self.unknown &= self.is_writing();
+        self.repeatable = None;
         ended.map(|(_, waiters)| waiters.acks).unwrap_or_default()
     }
 

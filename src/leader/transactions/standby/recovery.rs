@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::config::limits;
+use crate::leader::EventContext;
 use crate::leader::produce::dedupe::deduplicate_step;
 use crate::leader::request::MemberRef;
 use crate::leader::transactions::stage::StagedOffset;
 use crate::leader::transactions::stage::steps::{Arrival, Steps};
-use crate::leader::{EventContext, Leader};
+use crate::leader::transactions::stages::StageHandler;
 use crate::state::Machine;
 use crate::state::command::{Command, MemberOffsets, StampedStep};
 use crate::types::{LogIndex, Now, Term};
@@ -30,13 +31,13 @@ pub(crate) struct Recovery {
     pub transactions: u64,
 }
 
-impl Leader {
-    /// Settles the grants and markers of `ids`. `kept` must be the furthest standby among those of a majority, so that it
-    /// has every write that was acknowledged.
+impl StageHandler<'_> {
+    /// Settles the grants and markers of `ids`. `kept` must be the furthest standby among those of a majority, so
+    /// that it has every write that was acknowledged.
     ///
     /// A stage with another name belongs to a transaction that has ended. Without a stage, no write was acknowledged: a
     /// grant is revoked, and a marker becomes an empty logged transaction.
-    pub(crate) fn recover(
+    pub fn settle_collected(
         &mut self,
         (machine, now, term): (&Machine, Now, Term),
         ids: &[String],

@@ -88,6 +88,20 @@ fn a_hung_follower_delays_no_write_and_makes_the_leader_log() {
 }
 
 #[test]
+fn a_pause_of_the_leader_without_an_election_aborts_no_transaction() {
+    for kind in KINDS {
+        let mut stage = Stage::auto();
+        let mut client = Client::busy(&mut stage, kind);
+        client.write(&mut stage, 0);
+        // The leader wakes without a lease, and at once tries to log the transaction.
+        stage.fault(Fault::Pause(0, 1_000));
+        stage.world.run_ms(1_200);
+        assert!(stage.is_logged(&client.id));
+        client.must_finish(&mut stage);
+    }
+}
+
+#[test]
 fn a_transaction_is_logged_before_the_voters_change() {
     let mut stage = Stage::build_with(settings(), &[Staging::Auto; 5], None, |_| ());
     let mut client = Client::busy(&mut stage, Kind::Tv2);

@@ -1,5 +1,5 @@
-//! Scenarios of the standby. `rules` has a schedule for each of its rules, and `events` lets recovered transactions meet
-//! the rest of the broker.
+//! Scenarios of the standby. `rules` has a schedule for each of its rules, and `events` lets recovered transactions
+//! meet the rest of the broker.
 
 mod events;
 mod rules;

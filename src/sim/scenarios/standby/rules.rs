@@ -54,8 +54,9 @@ fn a_write_is_not_acknowledged_until_a_majority_or_the_log_has_it() {
     stage.hold_lane(Lane::Standby, 0, &[1, 2]);
     let request = client.next(&mut stage, 0);
     let sent = stage.send(client.conn, request);
-    stage.world.run_ms(50);
+    stage.world.run_ms(700);
     assert!(!stage.world.probed.contains_key(&sent), "only the leader has the write");
+    assert!(!stage.is_logged(&client.id), "the wait is not the client's silence");
     assert!(matches!(stage.answer(sent), Some(Response::Produced(parts)) if parts[0].is_ok()));
     assert!(stage.is_logged(&client.id));
     stage.kill(0);
