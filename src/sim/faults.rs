@@ -141,7 +141,7 @@ fn next(world: &mut World) {
     let node = leader.filter(|_| world.rng.chance(500)).unwrap_or(any);
     let other = (node + 1 + world.rng.index(count - 1)) % count;
     let lasts_us = world.rng.between(50_000, 4_000_000);
-    let (fault, end) = match world.rng.below(24) {
+    let (fault, end) = match world.rng.below(27) {
         0 | 1 => (Fault::Crash(node), None),
         2 if world.rng.chance(300) => (Fault::CrashAll, None),
         2 | 3 => (Fault::FailSync(node, world.rng.between(1, 30) as u32), None),
@@ -169,6 +169,11 @@ fn next(world: &mut World) {
         19 => (Fault::CutPower(node, world.rng.between(1, 200) as u32), None),
         20 => (Fault::Stop(node), None),
         21 => (Fault::ResetLinks(node), None),
+        24..=26 => {
+            // Two processes die at once. If one leads, too few of three voters have its standby.
+            world.after(0, Event::Fault(Fault::Blink(other)));
+            (Fault::Blink(leader.unwrap_or(node)), None)
+        }
         _ => (Fault::RestartClient(world.rng.index(world.clients.len().max(1))), None),
     };
     world.after(0, Event::Fault(fault));
