@@ -3,7 +3,7 @@
 //! Each commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
 //! from the commit of a lost transaction. So a TV1 grant of an earlier term fences its epoch, and the application
 //! makes a new producer. The grant alone decides that, whatever the new leader's settings are. A leader that recovers
-//! the standby removes the grant before it serves, and so fences nobody.
+//! the standby removes the grant before it serves, and so fences no producer.
 
 use std::sync::Arc;
 

@@ -36,7 +36,7 @@ fn a_single_node_says_why_it_has_no_standby() {
 #[test]
 fn only_the_leader_names_the_holders_of_the_standby_and_it_logs_while_one_is_down() {
     let Some(mut cluster) = Cluster::start(&[]) else { return };
-    // A busy machine may elect another leader at any time, so each look finds the leader anew.
+    // A busy machine may elect another leader at any time, so each attempt asks which node leads.
     let await_at_leader = |cluster: &Cluster, protection: &str, reason: Value, holders: Vec<usize>| {
         let expected = json!([protection, reason, holders]);
         until(&format!("the leader's page says {expected}"), || {

@@ -70,7 +70,7 @@ impl StageHandler<'_> {
     }
 }
 
-/// Returns the content of a step, so that it can be cut into entries anew.
+/// Returns the content of a step, so that it can be split by this leader's limit for entries.
 fn arrivals(StampedStep { step, offsets, .. }: StampedStep) -> impl Iterator<Item = Arrival> {
     let offsets = offsets.into_iter().flat_map(|MemberOffsets { staged, member }| {
         let (group, member_id) = (staged.group.into(), member.member_id.into());
