@@ -26,8 +26,9 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, histogram};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -43,6 +44,8 @@ pub use options::{Cloud, Credentials, StoreOptions, UrlStyle};
 pub const OBJECT_BYTES_MAX: u64 = 256 << 20;
 
 const CHECKSUM_BYTES: usize = 4;
+/// Objects that are deleted at once.
+const DELETES_MAX: usize = 16;
 
 /// Why a request failed. Each message names the object's full URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -266,6 +269,23 @@ impl Store {
         counter!("katomic_store_requests_total", "operation" => operation, "result" => result).increment(1);
         histogram!("katomic_store_request_seconds", "operation" => operation).record(started.elapsed());
         answer
+    }
+}
+
+/// Deletes several objects at once, and returns the first error.
+///
+/// It goes on after a failure, because a hold can be on single objects. It gives up after [`DELETES_MAX`] failures,
+/// because a lock is on all of them.
+pub(crate) async fn delete_each<K, E, F: Future<Output = Result<(), E>>>(
+    keys: Vec<K>,
+    delete: impl Fn(K) -> F,
+) -> Result<(), E> {
+    let (mut keys, mut sent, mut errors) = (keys.into_iter(), FuturesUnordered::new(), Vec::new());
+    loop {
+        let room = DELETES_MAX - sent.len() - errors.len();
+        sent.extend(keys.by_ref().take(room).map(&delete));
+        let Some(answer) = sent.next().await else { return errors.into_iter().next().map_or(Ok(()), Err) };
+        errors.extend(answer.err());
     }
 }
 

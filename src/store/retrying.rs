@@ -1,6 +1,7 @@
 //! Repeats failed requests for minutes, for commands that would otherwise lose hours of work to a short outage.
 //!
-//! A refusal is final. So is a server that has never answered, because its address is probably mistyped.
+//! A refusal is final. So is a store that has never answered, because its address is probably mistyped. A token server
+//! that is away is waited for from the start.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

@@ -23,7 +23,7 @@ type Query = BTreeMap<String, String>;
 /// The names and sizes in a page of a listing. A common prefix ends in a slash.
 type Page = Vec<(String, Option<usize>)>;
 
-fn error(status: u16, code: &str) -> HttpResponse {
+pub(super) fn error(status: u16, code: &str) -> HttpResponse {
     response(status, format!("<?xml version='1.0' encoding='utf-8'?><Error><Code>{code}</Code></Error>"))
 }
 

@@ -8,10 +8,12 @@ mod faulty;
 mod folder;
 mod google;
 mod mock;
+mod refusals;
 pub(super) mod relay;
 mod requests;
 mod s3;
 mod suite;
+mod tokens;
 mod urls;
 
 use std::time::{Duration, Instant};

@@ -1,7 +1,9 @@
 //! What the S3 backend sends, and to whom. Its HTTP client is replaced by one that opens no socket.
 
 use object_store::ClientOptions;
-use object_store::client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
 use parking_lot::Mutex;
 
 use super::*;
@@ -15,7 +17,7 @@ type Handler = dyn Fn(&HttpRequest, usize) -> Option<HttpResponse> + Send + Sync
 
 #[derive(Clone)]
 pub(super) struct Server {
-    handler: Arc<Handler>,
+    pub handler: Arc<Handler>,
     /// The time until each answer.
     delay: std::time::Duration,
     pub requests: Arc<Mutex<Vec<HttpRequest>>>,
@@ -27,6 +29,8 @@ impl Debug for Server {
     }
 }
 
+/// The status that stands for a failed connection. The body is the reason.
+pub(super) const NO_CONNECTION: u16 = 999;
 pub(super) const MODIFIED: &str = "Sat, 01 Jan 2000 00:00:00 GMT";
 
 pub(super) fn response(status: u16, body: impl Into<Bytes>) -> HttpResponse {
@@ -60,6 +64,10 @@ impl HttpService for Server {
         let answer = (self.handler)(&request, self.requests.lock().len());
         self.requests.lock().push(request);
         let Some(response) = answer else { return std::future::pending().await };
+        if response.status() == NO_CONNECTION {
+            let reason = String::from_utf8(response.into_body().bytes().await?.into()).unwrap();
+            return Err(HttpError::new(HttpErrorKind::Connect, io::Error::other(reason)));
+        }
         tokio::time::sleep(self.delay).await;
         Ok(response)
     }

@@ -15,6 +15,7 @@ use object_store::path::Path;
 use reqwest::{Method, Url};
 
 use super::http::{self, Connector, Variables, parse_endpoint, required};
+use super::tokens::TokenServer;
 use super::{Client, Dialect};
 use crate::store::{Credentials, StoreOptions};
 
@@ -41,10 +42,13 @@ pub(super) fn client<C: HttpConnector>(
         .with_retry(http::retries())
         .with_http_connector(connector);
     let builder = with_credentials(builder, &options.credentials, &endpoint, variables)?;
-    let store = builder.build().map_err(|error| error.to_string())?;
+    // Only a built client gives access to the provider that the crate has chosen.
+    let provider = builder.clone().build().map_err(|error| error.to_string())?.credentials().clone();
+    let tokens = TokenServer::new("the credentials source");
+    let store = builder.with_credentials(tokens.watch(provider)).build().map_err(|error| error.to_string())?;
     let url = parse_endpoint(&format!("{base}/{container}"))?;
     let container = Container { http, url, account, credentials: store.credentials().clone() };
-    Ok(Client::new(store, Dialect::Azure(Arc::new(container))))
+    Ok(Client::new(store, Dialect::Azure(Arc::new(container)), tokens))
 }
 
 fn with_credentials(

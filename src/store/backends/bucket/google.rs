@@ -16,6 +16,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::http::{self, Connector, Variables, parse_endpoint};
+use super::tokens::TokenServer;
 use super::{Client, Dialect, s3};
 use crate::store::{Credentials, StoreOptions};
 
@@ -59,13 +60,16 @@ pub(super) fn client<C: HttpConnector>(
         url: http::metadata_url(variables, "GCE_METADATA_HOST", TOKEN_PATH)?,
         token: Mutex::new(None),
     };
+    let tokens = TokenServer::new("the metadata server");
     let builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(bucket)
         .with_base_url(endpoint.as_str().trim_end_matches('/'))
-        .with_credentials(Arc::new(account))
+        .with_credentials(tokens.watch::<GcpCredential>(Arc::new(account)))
+        // Batches would go to the JSON API.
+        .with_disable_bulk_delete(true)
         .with_retry(http::retries())
         .with_http_connector(connector);
-    Ok(Client::new(builder.build().map_err(|error| error.to_string())?, Dialect::Google))
+    Ok(Client::new(builder.build().map_err(|error| error.to_string())?, Dialect::Google, tokens))
 }
 
 /// The service account of the machine, or of the pod on GKE.
@@ -92,13 +96,11 @@ impl ServiceAccount {
         }
         let mut request = http::request(Method::GET, &self.url)?;
         request.headers_mut().insert("metadata-flavor", HeaderValue::from_static("Google"));
-        // The error is wrapped, so that this server's 404 does not pass for a missing object.
-        let answer = http::send(&self.http, request).await;
-        let body = answer.map_err(|error| http::failure(format!("the metadata server gave no token: {error}")))?;
+        let body = http::send(&self.http, request).await?;
         // The parser's error could quote the token.
         let grant = serde_json::from_slice::<Grant>(&body).ok();
         let grant = grant.filter(|grant| grant.access_token.chars().all(|c| c.is_ascii_graphic()));
-        let grant = grant.ok_or_else(|| http::failure("the metadata server's answer is not a token"))?;
+        let grant = grant.ok_or_else(|| http::failure("its answer is not a token"))?;
         let lifetime = Duration::from_secs(grant.expires_in.into());
         let token = Arc::new(GcpCredential { bearer: grant.access_token });
         *cached = Some((token.clone(), Instant::now() + lifetime.saturating_sub(RENEW_BEFORE)));

@@ -9,6 +9,7 @@ use object_store::client::{HttpClient, HttpConnector, HttpRequest, HttpRequestBo
 use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
 use reqwest::{Method, StatusCode, Url};
 
+use super::errors::ErrorResponse;
 use crate::store::StoreOptions;
 use crate::tls::client::ClientFiles;
 
@@ -94,11 +95,11 @@ pub(super) async fn send(client: &HttpClient, request: HttpRequest) -> object_st
     if status.is_success() {
         return Ok(body);
     }
-    let text = format!("status code: {status}: {}", String::from_utf8_lossy(&body));
+    let error = ErrorResponse { status, body: String::from_utf8_lossy(&body).into_owned() };
     if status == StatusCode::NOT_FOUND {
-        return Err(object_store::Error::NotFound { path: request.uri().path().to_owned(), source: text.into() });
+        return Err(object_store::Error::NotFound { path: request.uri().path().to_owned(), source: error.into() });
     }
-    Err(failure(text))
+    Err(failure(error))
 }
 
 /// Builds HTTP clients with this crate's own TLS configuration. That needs no process-wide crypto provider, and no CA

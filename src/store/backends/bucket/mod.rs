@@ -1,45 +1,43 @@
 //! A store in a bucket of S3 or Google Cloud Storage, or in a container of Azure Blob Storage.
 //!
 //! It only puts, gets, lists and deletes single objects. All of that is idempotent, because a key never gets other
-//! content. So a request that stalls is simply sent again, and the first answer counts.
+//! content. So a request that stalls is simply sent again, and the first answer counts. A locked bucket
+//! refuses the repeated write, which has succeeded if the key has its content.
 
 mod azure;
+mod errors;
 mod google;
 mod http;
 pub(in crate::store) mod s3;
+mod tokens;
 mod uplink;
 
-use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, FuturesUnordered};
-use futures_util::{FutureExt, StreamExt, TryStreamExt};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use object_store::client::HttpConnector;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetResult, ListResult, ObjectStore, ObjectStoreExt, PutPayload};
 
+use self::errors::{explain, is_final, status};
 use self::http::{Connector, Variables};
+use self::tokens::TokenServer;
 use super::{READ_TIMEOUT, Runtime, TIMEOUT, check_size, last_names, path_below, relative, within, write_timeout};
-use crate::store::{Answer, Backend, Cloud, Each, Object, StoreOptions, join};
+use crate::store::{Answer, Backend, Cloud, Each, Object, StoreOptions, delete_each, join};
 use uplink::Uplink;
 
 /// The time without an answer after which a request is sent again. A write gets more, for its bytes.
 const STALL: Duration = Duration::from_secs(1);
 /// When the copies of a request are sent, in multiples of that time.
 const COPIES_AFTER_STALLS: [u32; 3] = [0, 1, 4];
-/// Objects of a folder that are deleted at once.
-const DELETES_MAX: usize = 16;
 /// The entries in a page of Azure's listings. It is the default of the other clouds, which the time limits suit.
 const PAGE_ENTRIES: usize = 1_000;
-/// The codes with which a 404 is about the bucket or the account. Such a store is down, and has not lost the object.
-const NO_STORE_CODES: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "ResourceNotFound"];
-/// The characters of a server's text that an error keeps.
-const MESSAGE_CHARS_MAX: usize = 500;
 
 #[derive(Debug)]
 pub(in crate::store) struct Remote {
@@ -60,6 +58,7 @@ pub(in crate::store) struct Client {
     objects: Arc<dyn ObjectStore>,
     pages: Arc<dyn PaginatedListStore>,
     dialect: Dialect,
+    tokens: TokenServer,
 }
 
 /// How a server's listings continue, and how it deletes.
@@ -87,9 +86,9 @@ impl Client {
         }
     }
 
-    fn new<S: ObjectStore + PaginatedListStore>(store: S, dialect: Dialect) -> Self {
+    fn new<S: ObjectStore + PaginatedListStore>(store: S, dialect: Dialect, tokens: TokenServer) -> Self {
         let store: Arc<S> = Arc::new(store);
-        Self { objects: store.clone(), pages: store, dialect }
+        Self { objects: store.clone(), pages: store, dialect, tokens }
     }
 }
 
@@ -117,7 +116,8 @@ impl Remote {
         request: impl FnOnce(Bucket, Path) -> F,
     ) -> Answer<T> {
         let request = path_below(&self.bucket.root, key).map(|path| request(self.bucket.clone(), path));
-        self.runtime.run(async move { request?.await })
+        let tokens = self.bucket.client.tokens.clone();
+        self.runtime.run(async move { request?.await.map_err(|error| tokens.explain_timeout(error)) })
     }
 }
 
@@ -128,7 +128,7 @@ impl Backend for Remote {
         self.run(key, |bucket, path| async move {
             let write = uplink.begin(payload.content_length());
             let limits = || (STALL + write.expected(), write_timeout(write.shared_bytes()));
-            first_answer(limits, || bucket.client.objects.put_opts(&path, payload.clone(), Default::default())).await?;
+            first_answer(limits, || bucket.send_put(&path, &payload)).await?;
             write.finish();
             Ok(())
         })
@@ -141,7 +141,7 @@ impl Backend for Remote {
             let mut content = Vec::with_capacity(object.meta.size as usize);
             let mut body = object.into_stream();
             while let Some(chunk) = within(READ_TIMEOUT, body.next()).await? {
-                let chunk = chunk.map_err(explain)?;
+                let chunk = chunk.map_err(|error| explain(&error))?;
                 if (content.len() + chunk.len()) as u64 > bytes_max {
                     return Err(io::Error::other("the server sent more than it announced"));
                 }
@@ -177,8 +177,8 @@ impl Backend for Remote {
             bucket.list(&path, |object| objects.push(object)).await?;
             let mut directories: Vec<String> = objects.iter().map(|object| parent(&object.key).to_owned()).collect();
             directories.dedup();
-            let paths = stream::iter(objects).map(|object| path_below(&bucket.root, &object.key));
-            paths.try_for_each_concurrent(DELETES_MAX, |path| bucket.clone().delete(path)).await?;
+            let paths: io::Result<Vec<Path>> = objects.iter().map(|it| path_below(&bucket.root, &it.key)).collect();
+            delete_each(paths?, |path| bucket.clone().delete(path)).await?;
             // An interrupted deletion may have left the directory. Unlike an object of that name, it cannot be read.
             if directories.is_empty() && bucket.is_azure() && bucket.lacks(&path).await {
                 bucket.remove_directories(path.as_ref()).await;
@@ -202,7 +202,47 @@ impl Bucket {
     }
 
     async fn get(&self, path: &Path) -> io::Result<GetResult> {
-        first_answer(|| (STALL, READ_TIMEOUT), || self.client.objects.get_opts(path, Default::default())).await
+        first_answer(|| (STALL, READ_TIMEOUT), || self.send_get(path)).await
+    }
+
+    /// Each copy of a write checks its own refusal, because the copy that was stored may never be answered.
+    async fn send_put(&self, path: &Path, payload: &PutPayload) -> object_store::Result<()> {
+        let refusal = match self.client.objects.put_opts(path, payload.clone(), Default::default()).await {
+            Err(error) if matches!(status(&error), Some(400..500)) => error,
+            answer => return answer.map(drop),
+        };
+        match self.holds(path, payload).await {
+            Ok(true) => Ok(()),
+            Err(error) if !is_final(&error) => Err(error),
+            Ok(false) | Err(_) => Err(refusal),
+        }
+    }
+
+    async fn holds(&self, path: &Path, payload: &PutPayload) -> object_store::Result<bool> {
+        let object = self.client.objects.get_opts(path, Default::default()).await?;
+        Ok(object.meta.size == payload.content_length() as u64 && object.bytes().await? == Bytes::from(payload.clone()))
+    }
+
+    /// If the right to list is limited to a prefix, a server may answer 403 for a missing key. A listing decides.
+    async fn send_get(&self, path: &Path) -> object_store::Result<GetResult> {
+        let refusal = match self.client.objects.get_opts(path, Default::default()).await {
+            Err(error) if status(&error) == Some(403) => error,
+            answer => return answer,
+        };
+        match self.is_unlisted(path).await {
+            Ok(true) => Err(object_store::Error::NotFound { path: path.to_string(), source: refusal.into() }),
+            Err(error) if !is_final(&error) => Err(error),
+            Ok(false) | Err(_) => Err(refusal),
+        }
+    }
+
+    async fn is_unlisted(&self, path: &Path) -> object_store::Result<bool> {
+        // The crate's client of Azure leaves out a blob whose name is the whole prefix.
+        let mut prefix = path.to_string();
+        prefix.pop();
+        let page = self.client.pages.list_paginated(Some(prefix.as_str()), Default::default()).await?;
+        let is_whole = page.page_token.is_none_or(|token| token.is_empty());
+        Ok(is_whole && page.result.objects.iter().all(|object| object.location != *path))
     }
 
     async fn lacks(&self, path: &Path) -> bool {
@@ -292,41 +332,10 @@ async fn first_answer<T, F: Future<Output = object_store::Result<T>>>(
             copies.push(send());
             sent += 1;
         } else if let Ok(Some(answer)) = tokio::time::timeout(due - elapsed, copies.next()).await {
-            match answer.map_err(explain) {
+            match answer.map_err(|error| explain(&error)) {
                 Err(error) if error.kind() != ErrorKind::NotFound && !copies.is_empty() => {}
                 answer => return answer,
             }
         }
     }
-}
-
-/// Turns an error into one short line.
-///
-/// Of a server's XML it keeps only the code and the message, because the rest can repeat the session token.
-fn explain(error: object_store::Error) -> io::Error {
-    let mut cause: &dyn Error = &error;
-    while let Some(source) = cause.source() {
-        cause = source;
-    }
-    let (text, cause) = (error.to_string(), cause.to_string());
-    let element = |name: &str| Some(text.split_once(&format!("<{name}>"))?.1.split_once('<')?.0);
-    let lacks_store = element("Code").is_some_and(|code| NO_STORE_CODES.contains(&code));
-    let is_missing = matches!(error, object_store::Error::NotFound { .. }) && !lacks_store;
-    let message = match (element("Code"), element("Message")) {
-        (Some(code), Some(message)) => format!("{code}: {message}"),
-        (Some(code), None) => code.to_owned(),
-        _ if text.contains(&cause) => text.clone(),
-        _ => format!("{text}: {cause}"),
-    };
-    let line: String = message.chars().take(MESSAGE_CHARS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    // The crate does not export the type that has the status.
-    let status = text.split_once("status code: ").and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());
-    let kind = match status {
-        _ if is_missing => ErrorKind::NotFound,
-        _ if element("Code") == Some("RequestTimeout") => ErrorKind::ResourceBusy,
-        Some(408 | 429 | 500 | 502..=504) => ErrorKind::ResourceBusy,
-        Some(_) => ErrorKind::PermissionDenied,
-        None => ErrorKind::Other,
-    };
-    io::Error::new(kind, line)
 }

@@ -7,6 +7,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
 use object_store::client::HttpConnector;
 
 use super::http::{self, Connector, Variables, parse_endpoint};
+use super::tokens::TokenServer;
 use super::{Client, Dialect};
 use crate::store::{Credentials, StoreOptions, UrlStyle};
 
@@ -20,7 +21,11 @@ pub(super) fn client<C: HttpConnector>(
 }
 
 pub(in crate::store) fn build(builder: AmazonS3Builder) -> Result<Client, String> {
-    Ok(Client::new(builder.build().map_err(|error| error.to_string())?, Dialect::S3))
+    // Only a built client gives access to the provider that the crate has chosen.
+    let provider = builder.clone().build().map_err(|error| error.to_string())?.credentials().clone();
+    let tokens = TokenServer::new("the credentials source");
+    let store = builder.with_credentials(tokens.watch(provider)).build().map_err(|error| error.to_string())?;
+    Ok(Client::new(store, Dialect::S3, tokens))
 }
 
 pub(in crate::store) fn configure<C: HttpConnector>(
