@@ -180,6 +180,9 @@ impl Settings {
         for name in self.store.without_meaning() {
             by_reason.entry((false, "they apply only to requests that are signed as for S3")).or_default().push(name);
         }
+        if let Some(name) = self.store.unused_without_backup() {
+            by_reason.entry((false, "the backup is off")).or_default().push(name);
+        }
         for name in self.store.unused() {
             by_reason.entry((false, "tiered storage and the backup are off")).or_default().push(name);
         }

@@ -23,6 +23,7 @@ const SOURCES: &[&str] = &[
 const GOOGLE_SOURCE: &str = "gcp_instance_metadata";
 const AZURE_VM_SOURCE: &str = "azure_vm_instance_metadata";
 
+const UPLOAD_INTERVAL: &str = "katomic.backup.upload.interval.ms";
 const AZURE_ACCOUNT: &str = "katomic.store.azure.storage.account";
 const AZURE_CONTAINER: &str = "katomic.store.azure.container";
 const AZURE_IDENTITY: &str = "katomic.store.azure.managed.identity.id";
@@ -42,6 +43,7 @@ pub(super) const TABLE: &[Row] = &[
     ("remote.log.storage.system.enable", |s| Flag(&mut s.store.is_tiering)),
     ("remote.log.manager.copy.max.bytes.per.second", |s| Long(&mut s.store.copy_bytes_per_second, POSITIVE)),
     ("katomic.backup.retention.ms", |s| Long(&mut s.store.backup_retention_ms, LIMIT)),
+    (UPLOAD_INTERVAL, |s| Long(&mut s.store.upload_interval_ms, 100..=60_000)),
     ("katomic.store.url", |s| Text(&mut s.store.url, 0..=4_096)),
     ("katomic.store.bucket", |s| Text(&mut s.store.bucket, 0..=255)),
     ("katomic.store.region", |s| Text(&mut s.store.region, 0..=255)),
@@ -68,6 +70,7 @@ pub struct StoreSettings {
     pub(crate) is_tiering: bool,
     copy_bytes_per_second: i64,
     backup_retention_ms: i64,
+    upload_interval_ms: i64,
     url: String,
     bucket: String,
     pub(crate) region: String,
@@ -107,6 +110,7 @@ impl Default for StoreSettings {
             is_tiering: false,
             copy_bytes_per_second: i64::MAX,
             backup_retention_ms: 0,
+            upload_interval_ms: 500,
             url: String::new(),
             bucket: String::new(),
             region: String::new(),
@@ -143,6 +147,11 @@ impl StoreSettings {
     pub(crate) fn backup_retention(&self) -> Option<Duration> {
         let given = u64::try_from(self.backup_retention_ms).map_or(Duration::MAX, Duration::from_millis);
         Some(given.min(BACKUP_RETENTION_MAX)).filter(|time| !time.is_zero())
+    }
+
+    /// Returns how long committed entries wait for their upload to the backup.
+    pub(crate) fn upload_interval(&self) -> Duration {
+        Duration::from_millis(self.upload_interval_ms.unsigned_abs())
     }
 
     /// Returns the limit on uploads of segments, if there is one.
@@ -243,6 +252,12 @@ impl StoreSettings {
             unused.extend(has_cache_size.then_some("katomic.store.cache.bytes"));
         }
         unused
+    }
+
+    /// Returns the given setting that has no effect because the backup is off.
+    pub(super) fn unused_without_backup(&self) -> Option<&'static str> {
+        let is_given = self.upload_interval_ms != Self::default().upload_interval_ms;
+        (is_given && self.backup_retention().is_none()).then_some(UPLOAD_INTERVAL)
     }
 
     /// Returns the given settings that mean nothing to this kind of store. Redpanda starts with them too.
@@ -432,6 +447,17 @@ mod tests {
     }
 
     #[test]
+    fn the_upload_interval_is_reported_as_unused_only_without_a_backup() {
+        assert_eq!((store("").upload_interval().as_millis(), store("").unused_without_backup()), (500, None));
+        for (other, unused) in
+            [("katomic.backup.retention.ms=1d", None), ("cloud_storage_enabled=true", Some(UPLOAD_INTERVAL))]
+        {
+            let given = store(&format!("{UPLOAD_INTERVAL}=5s {other}"));
+            assert_eq!((given.upload_interval().as_secs(), given.unused_without_backup()), (5, unused));
+        }
+    }
+
+    #[test]
     fn conflicting_object_store_settings_are_refused_without_revealing_credentials() {
         let s3 = format!("katomic.store.url=s3://b {KEYS}");
         for (settings, expected) in [
@@ -442,6 +468,8 @@ mod tests {
             ("katomic.store.url=s3://b katomic.store.access.key=AKID".into(), "secret.key=: must be given"),
             ("katomic.store.url=s3://AKID:hunter2@b".into(), "without a user or password"),
             ("katomic.store.endpoint=http://AKID:hunter2@m".into(), "without a user or password"),
+            (format!("{UPLOAD_INTERVAL}=0"), "100"),
+            (format!("{UPLOAD_INTERVAL}=2h"), "60000"),
             ("katomic.store.url=abfs://b".into(), "az://CONTAINER/PREFIX"),
             ("katomic.store.url=gs://b".into(), "given for Google Cloud Storage"),
             ("katomic.store.url=gs://b cloud_storage_credentials_source=sts".into(), "or gcp_instance_metadata"),

@@ -6,6 +6,7 @@
 
 mod audit;
 pub(crate) mod backup;
+mod deletions;
 mod evict;
 mod fetch;
 mod history;

@@ -70,6 +70,13 @@ pub(crate) struct ArchiveTimes {
     pub tenure_max: Duration,
 }
 
+impl ArchiveTimes {
+    /// Returns the interval of the backup's retries and checks. A long `log_every` does not slow them.
+    pub(super) fn log_round(&self) -> Duration {
+        self.log_every.min(Self::default().log_every)
+    }
+}
+
 impl Default for ArchiveTimes {
     fn default() -> Self {
         Self {

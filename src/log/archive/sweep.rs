@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::deletions::Deletions;
 use super::plan::SEGMENTS_PER_ENTRY_MAX;
 use super::{ArchiveError, Archiver, Rounds, backup, history};
 use crate::os::Instant;
@@ -20,12 +21,21 @@ pub(super) enum Reason {
     SecondHistory,
 }
 
+/// The orphans that are still to be deleted. The store is searched once, however long they are locked.
+#[derive(Default)]
+struct Orphans {
+    /// The last tenure that the search covered.
+    up_to: Option<Tenure>,
+    bundles: Vec<BundleId>,
+}
+
 /// Watches the markers, and deletes for as long as the store is the tenure's own. `marked` is set once that has written
 /// its marker.
 pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, marked: &OnceLock<()>) -> Reason {
     let times = archiver.options.times;
     let (mut rounds, mut due) =
         (Rounds::new("deleting objects", times.watch_every), Instant::now() + times.first_sweep_after);
+    let (mut deletions, mut orphans) = (Deletions::default(), Orphans::default());
     loop {
         let round = async {
             let is_marked = marked.get().is_some();
@@ -40,7 +50,7 @@ pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, marked: &OnceL
             due = Instant::now() + times.sweep_every;
             match history::foreign_backup(archiver).await? {
                 Some(_) => Ok(Some(Reason::SecondHistory)),
-                None => sweep(archiver, tenure).await.map(|()| None),
+                None => sweep(archiver, tenure, &mut deletions, &mut orphans).await.map(|()| None),
             }
         };
         match round.await {
@@ -50,15 +60,20 @@ pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, marked: &OnceL
     }
 }
 
-async fn sweep(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+async fn sweep(
+    archiver: &Archiver,
+    tenure: Tenure,
+    deletions: &mut Deletions,
+    orphans: &mut Orphans,
+) -> Result<(), ArchiveError> {
     // As with retention, a clock that has jumped forward must not expire anything.
     if archiver.sequencer.look_at_clock().is_some() {
         return Ok(());
     }
-    let pruned = backup::prune(archiver, tenure).await;
-    delete_retired(archiver, tenure).await?;
-    delete_orphans(archiver, tenure).await?;
-    pruned
+    deletions.begin_sweep();
+    let pruned = backup::prune(archiver, tenure, deletions).await;
+    let retired = delete_retired(archiver, tenure, deletions).await;
+    pruned.and(retired).and(delete_orphans(archiver, tenure, deletions, orphans).await)
 }
 
 fn before(archiver: &Archiver, time: Duration) -> i64 {
@@ -66,7 +81,7 @@ fn before(archiver: &Archiver, time: Duration) -> i64 {
 }
 
 /// Deletes the retired bundles that no base refers to.
-async fn delete_retired(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+async fn delete_retired(archiver: &Archiver, tenure: Tenure, deletions: &mut Deletions) -> Result<(), ArchiveError> {
     let (archive, until_ms) = (archiver.archive(), before(archiver, archiver.options.times.retired_for));
     let retired = archive.bundles().filter_map(|(id, bundle)| {
         let (index, _) = bundle.retired.filter(|(_, ms)| *ms <= until_ms)?;
@@ -81,35 +96,67 @@ async fn delete_retired(archiver: &Archiver, tenure: Tenure) -> Result<(), Archi
     bases.extend(backup::base_indexes(&archiver.store).await?);
     let unused = retired.into_iter().filter(|(_, in_use)| bases.range(in_use.clone()).next().is_none());
     let unused: Vec<BundleId> = unused.map(|(id, _)| id).collect();
-    for bundles in unused.chunks(SEGMENTS_PER_ENTRY_MAX) {
-        for bundle in bundles {
-            archiver.store.delete_folder(&bundle.key()).await?;
+    for chunk in unused.chunks(SEGMENTS_PER_ENTRY_MAX) {
+        let mut bundles = Vec::new();
+        for bundle in chunk {
+            let key = bundle.key();
+            if deletions.attempt("retired bundle", &key, archiver.store.delete_folder(&key)).await {
+                bundles.push(*bundle);
+            }
         }
-        archiver.propose(ArchiveChange::Purged { tenure, bundles: bundles.to_vec(), tenures: Vec::new() }).await?;
+        if !bundles.is_empty() {
+            archiver.propose(ArchiveChange::Purged { tenure, bundles, tenures: Vec::new() }).await?;
+        }
     }
     Ok(())
 }
 
 /// Once a tenure has been over for long enough, deletes its marker and all orphans except those of later tenures. That
 /// includes blocks of earlier tenures that a paused process wrote after their sweep.
-async fn delete_orphans(archiver: &Archiver, tenure: Tenure) -> Result<(), ArchiveError> {
+async fn delete_orphans(
+    archiver: &Archiver,
+    tenure: Tenure,
+    deletions: &mut Deletions,
+    orphans: &mut Orphans,
+) -> Result<(), ArchiveError> {
     let (archive, until_ms) = (archiver.archive(), before(archiver, archiver.options.times.orphans_for));
     let ended = archive.ended_tenures().take_while(|(_, ended_ms)| *ended_ms <= until_ms).map(|(ended, _)| ended);
-    let tenures: Vec<Tenure> = ended.take(SEGMENTS_PER_ENTRY_MAX).collect();
-    let Some(last) = tenures.last().copied() else { return Ok(()) };
-    let folders = archiver.store.folders("data").await?;
-    for of in folders.iter().filter_map(|name| Tenure::parse(name)).filter(|of| *of <= last) {
-        let numbers = archiver.store.folders(&format!("data/{of}")).await?;
-        for number in numbers.iter().filter_map(|name| name.parse().ok()) {
-            let bundle = BundleId { tenure: of, number };
-            if !archive.has(bundle) {
-                tracing::info!(key = bundle.key(), "deleting an upload that was never recorded");
-                archiver.store.delete_folder(&bundle.key()).await?;
-            }
+    let (store, ended) = (&archiver.store, ended.collect::<Vec<Tenure>>());
+    if let Some(last) = ended.last().copied().filter(|last| orphans.up_to != Some(*last)) {
+        *orphans = Orphans { up_to: Some(last), bundles: find_orphans(archiver, last).await? };
+    }
+    for bundle in std::mem::take(&mut orphans.bundles) {
+        let key = bundle.key();
+        if deletions.attempt("orphan", &key, store.delete_folder(&key)).await {
+            tracing::info!(key, "deleted an upload that was never recorded");
+        } else {
+            orphans.bundles.push(bundle);
         }
     }
-    for ended in &tenures {
-        archiver.store.delete(&format!("{}/{ended}", Tenure::MARKERS)).await?;
+    // Tenures are forgotten in order: one that is missing between two known ones would count as a second history.
+    let mut tenures = Vec::new();
+    for of in ended.into_iter().take(SEGMENTS_PER_ENTRY_MAX) {
+        let key = format!("{}/{of}", Tenure::MARKERS);
+        let has_orphans = orphans.bundles.iter().any(|bundle| bundle.tenure == of);
+        if has_orphans || !deletions.attempt("marker", &key, store.delete(&key)).await {
+            break;
+        }
+        tenures.push(of);
+    }
+    if tenures.is_empty() {
+        return Ok(());
     }
     archiver.propose(ArchiveChange::Purged { tenure, bundles: Vec::new(), tenures }).await
+}
+
+/// Lists the orphans of the ended tenure `last`, and of all before it.
+async fn find_orphans(archiver: &Archiver, last: Tenure) -> Result<Vec<BundleId>, ArchiveError> {
+    let (archive, mut orphans) = (archiver.archive(), Vec::new());
+    let folders = archiver.store.folders("data").await?;
+    for tenure in folders.iter().filter_map(|name| Tenure::parse(name)).filter(|of| *of <= last) {
+        let numbers = archiver.store.folders(&format!("data/{tenure}")).await?;
+        let bundles = numbers.iter().filter_map(|name| Some(BundleId { tenure, number: name.parse().ok()? }));
+        orphans.extend(bundles.filter(|bundle| !archive.has(*bundle)));
+    }
+    Ok(orphans)
 }

@@ -19,7 +19,7 @@ const LEADER_POLL: Duration = Duration::from_millis(50);
 pub(super) async fn run(archiver: Arc<Archiver>) {
     let options = &archiver.options;
     let mut is_contested = false;
-    let mut rounds = Rounds::new("beginning a tenure", options.times.round.min(options.times.log_every));
+    let mut rounds = Rounds::new("beginning a tenure", options.times.round.min(options.times.log_round()));
     loop {
         tokio::time::sleep(LEADER_POLL).await;
         let Some(term) = archiver.sequencer.serving() else {

@@ -28,7 +28,8 @@ pub(in crate::server) fn archiving(settings: &StoreSettings, data_dir: &Path) ->
         tracing::warn!(url, "the backup is in the data directory, and is lost with its disk: set katomic.store.url");
     }
     let store = Store::open(&store_options(settings, url)?).map_err(|error| format!("store: {error}"))?;
-    let usual = ArchiveOptions::new(store);
+    let mut usual = ArchiveOptions::new(store);
+    usual.times.log_every = settings.upload_interval();
     Ok(Archiving(Some(ArchiveOptions {
         is_tiering: settings.is_tiering,
         backup_retention,

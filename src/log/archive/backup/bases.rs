@@ -30,7 +30,7 @@ pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure) {
     loop {
         // A checkpoint lets nodes purge their logs, so they must first know that the backup needs them.
         if archiver.replica.read().archive().backup().is_none() || archiver.audits.of(tenure).is_none() {
-            tokio::time::sleep(round.min(archiver.options.times.log_every) / 10).await;
+            tokio::time::sleep(round.min(archiver.options.times.log_round()) / 10).await;
             continue;
         }
         if is_due(archiver) {

@@ -22,7 +22,8 @@ mod status;
 use std::sync::Arc;
 
 pub(super) use audited::{Audited, bases_to_audit};
-pub(crate) use prune::{base_indexes, prune};
+pub(crate) use prune::base_indexes;
+pub(super) use prune::prune;
 pub(crate) use status::{Status, describe_metrics};
 
 use super::{ArchiveError, Archiver};

@@ -31,8 +31,8 @@ const OBJECTS_IN_FLIGHT: usize = 6;
 const FOLDER_OBJECTS: u64 = if cfg!(test) { 8 } else { 1000 };
 /// The folders before the reported progress in which a new leader looks for the log's end. Tenures overlap.
 const FOLDERS_SEARCHED: usize = 3;
-/// How often a busy log is checked for a full object, per `log_every`.
-const CHECKS_PER_INTERVAL: u32 = 10;
+/// How often a busy log is checked for a full object, per `log_round`.
+const CHECKS_PER_ROUND: u32 = 10;
 /// Failures in a row after which one is logged again.
 const WARN_EVERY: u64 = 60;
 
@@ -65,8 +65,13 @@ pub(super) async fn resume(archiver: &Archiver, reported: BackupProgress) -> (Ba
 
 /// Returns the time of the first entry that the state does not know to be backed up. Reads the log.
 pub(super) fn unreported_since_ms(archiver: &Archiver) -> Option<i64> {
+    first_write_ms(archiver, archiver.archive().backup()?.next)
+}
+
+/// Returns the time of the first applied entry from `next` on that is worth uploading. Reads the log.
+fn first_write_ms(archiver: &Archiver, next: u64) -> Option<i64> {
     let end = archiver.replica.read().applied()?.0.0 + 1;
-    let next = archiver.archive().backup()?.next.max(index_after(archiver.log.stored().purged.as_ref()));
+    let next = next.max(index_after(archiver.log.stored().purged.as_ref()));
     let entries = archiver.log.read_blocking(next.min(end), end, 4 << 10).ok()?;
     entries.iter().filter(|entry| !is_report(entry)).find_map(command).map(|entry| entry.now_ms)
 }
@@ -84,7 +89,7 @@ async fn pause_after(archiver: &Archiver, failures: &mut u64, error: &StoreError
         tracing::warn!(%error, "the log cannot be backed up; trying again");
     }
     *failures += 1;
-    tokio::time::sleep(archiver.options.times.log_every).await;
+    tokio::time::sleep(archiver.options.times.log_round()).await;
 }
 
 /// The next step of the backup's log.
@@ -117,6 +122,7 @@ pub(super) async fn run(archiver: &Arc<Archiver>, tenure: Tenure, first: u64, co
         let mut times = times.lock();
         times.push_back(if let Step::Object(object) = &step { object.since_ms } else { None });
         publish(&times);
+        archiver.backup.lock().uncut_since_ms = None;
         upload(archiver, step)
     };
     let mut stored = std::pin::pin!(steps.map(store).buffered(OBJECTS_IN_FLIGHT));
@@ -209,13 +215,27 @@ impl Cutter {
     /// Waits until the interval has passed, or the log has grown by a full object.
     async fn until_due(&self) {
         let Some(Pause { since, appended_bytes }) = self.pause else { return };
-        let every = self.archiver.options.times.log_every;
+        let (every, round) = (self.archiver.options.times.log_every, self.archiver.options.times.log_round());
+        let mut look_after = round;
         loop {
-            let left = every.saturating_sub(since.elapsed());
+            let waited = since.elapsed();
+            let left = every.saturating_sub(waited);
             if left == Duration::ZERO || self.archiver.log.appended_bytes() - appended_bytes >= OBJECT_BYTES as u64 {
                 return;
             }
-            tokio::time::sleep(left.min(every / CHECKS_PER_INTERVAL)).await;
+            if waited >= look_after {
+                look_after = waited + round;
+                self.note_uncut().await;
+            }
+            tokio::time::sleep(left.min(round / CHECKS_PER_ROUND)).await;
+        }
+    }
+
+    /// Lets the backup's age include the entries that wait for the end of a long interval.
+    async fn note_uncut(&self) {
+        let (next, is_noted) = (self.next, self.archiver.backup.lock().uncut_since_ms.is_some());
+        if !is_noted && let Ok(since_ms) = self.archiver.blocking(move |it| first_write_ms(it, next)).await {
+            self.archiver.backup.lock().uncut_since_ms = since_ms;
         }
     }
 

@@ -9,7 +9,7 @@ use crate::log::archive::Archiver;
 use crate::log::peers::store_report::BackupReport;
 use crate::state::archive::BackupProgress;
 
-/// The age from which health reports the backup.
+/// The age from which health reports the backup, beyond the upload interval.
 const BEHIND_AFTER_MS: i64 = 30_000;
 
 /// The state of this node's backup tasks. It is empty unless the node is the leader.
@@ -22,6 +22,8 @@ pub(super) struct Shared {
     pub progress: Option<BackupProgress>,
     /// The time of the oldest entry that is being uploaded.
     pub unsent_since_ms: Option<i64>,
+    /// The time of the oldest entry that waits for the end of a long upload interval.
+    pub uncut_since_ms: Option<i64>,
     /// Since when this leader has not known that a restore would reach the uploaded log.
     pub behind_since_ms: Option<i64>,
     /// What the last audit found.
@@ -112,7 +114,9 @@ impl Status {
         let reached_ms = shared.reach.filter(|reach| !reach.is_complete).map(|reach| reach.time_ms);
         shared.behind_since_ms = is_broken.then(|| reached_ms.or(shared.behind_since_ms).unwrap_or(now_ms));
         let age = |since: Option<i64>| since.map_or(0, |since| now_ms.saturating_sub(since).max(1));
-        let age_ms = age(shared.unsent_since_ms.into_iter().chain(shared.behind_since_ms).min());
+        let since_ms = [shared.uncut_since_ms, shared.unsent_since_ms, shared.behind_since_ms];
+        let age_ms = age(since_ms.into_iter().flatten().min());
+        let interval_ms = archiver.options.times.log_every.as_millis() as i64;
         let base_age_ms = age(shared.reach.map(|reach| reach.base.taken_ms));
         gauge!("katomic_backup_enabled").set(u8::from(is_enabled));
         gauge!("katomic_backup_age_seconds").set(age_ms as f64 / 1e3);
@@ -123,7 +127,7 @@ impl Status {
             age_seconds: age_ms as f64 / 1e3,
             has_base: shared.reach.is_some(),
             lost_bases: shared.lost.len(),
-            is_behind: age_ms > BEHIND_AFTER_MS || (is_broken && shared.has_gap),
+            is_behind: age_ms > interval_ms + BEHIND_AFTER_MS || (is_broken && shared.has_gap),
         })
     }
 }

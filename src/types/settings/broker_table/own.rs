@@ -21,6 +21,13 @@ pub(super) const OWN: &[Setting] = &[
         Any,
         "How far back the continuous backup can be restored; 0 turns it off, and -1 keeps it for ever.",
     ),
+    setting(
+        "katomic.backup.upload.interval.ms",
+        Long,
+        Some("500"),
+        Any,
+        "How long writes wait for their upload to the backup, from 100 to 60000; a longer time saves requests.",
+    ),
     setting("katomic.checkpoint.bytes", Long, Some("1073741824"), Any, "Raft log bytes between two checkpoints."),
     setting("katomic.checkpoint.interval.ms", Long, Some("60000"), Any, "Longest time between two checkpoints."),
     setting(

@@ -7,6 +7,7 @@ use crate::store::Store;
 
 mod audit;
 mod damage;
+mod locks;
 mod shipping;
 mod transactions;
 
