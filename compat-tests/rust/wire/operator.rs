@@ -21,6 +21,7 @@ mod running;
 mod schemas;
 mod send_order;
 mod site;
+mod standby;
 mod topic_restore;
 #[path = "../../../src/sim/walk/mod.rs"]
 mod walk;
