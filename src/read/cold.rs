@@ -3,6 +3,7 @@
 //! A fetch never waits for a download while it holds a pin or memory. It starts a task for the partition and offset,
 //! and goes on with its other partitions. The task outlives the fetch, keeps the batches, and wakes whoever waits. The
 //! next fetch of that offset takes them, so a store that is slower than a fetch's wait still delivers.
+//! `turns.rs` chooses the partitions whose tasks start.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,13 +17,14 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::Instant;
 
 use super::FetchPartition;
+use super::turns::{Found, READS_OF_FETCH_MAX, Room, Turns};
 use super::waiters::Waiters;
 use crate::segments::{ReadBatches, SegmentError, Segments, Span};
 use crate::types::record_batch::LENGTH_PREFIX_BYTES;
 use crate::types::{Offset, RecordBatch, TopicPartition};
 
 /// The reads that may run or wait to be taken. With [`READ_BYTES_MAX`], this bounds their memory.
-const READS_MAX: usize = 32;
+const READS_MAX: usize = 2 * READS_OF_FETCH_MAX;
 /// The size of one read, unless a single batch is larger.
 const READ_BYTES_MAX: usize = 4 << 20;
 /// The offsets that may be wanted at once. Further ones get no records until there is room.
@@ -66,24 +68,26 @@ impl ColdReads {
         Arc::new(Self { segments, waiters, wanted, places: Semaphore::new(READS_MAX), queued })
     }
 
-    /// Returns the batches at an evicted offset if they have arrived, and the offset after them. Otherwise returns
-    /// none, and has them read.
+    /// Returns the batches at an evicted offset if they have arrived, and the offset after them. Adds the state of the
+    /// read to `found`, for [`ColdReads::start`].
     ///
     /// # Errors
     /// If the offset has been wanted for too long.
-    pub(super) fn take(self: &Arc<Self>, of: FetchPartition, span: Span) -> Result<(ReadBatches, i64), SegmentError> {
+    pub(super) fn take(
+        &self,
+        of: FetchPartition,
+        span: Span,
+        found: &mut Vec<(FetchPartition, Found)>,
+    ) -> Result<(ReadBatches, i64), SegmentError> {
         let (key, now) = ((of.partition, of.from), Instant::now());
         let mut all = self.wanted.lock();
         let Some(wanted) = all.get_mut(&key) else {
-            if all.len() < WANTED_MAX {
-                let taken = Arc::new(Notify::new());
-                all.insert(key, Wanted { since: now, asked: now, batches: None, error: None, taken: taken.clone() });
-                tokio::spawn(self.clone().run(key, of.bytes_max.min(READ_BYTES_MAX), taken));
-            }
+            found.push((of, Found::NotStarted));
             return Ok((ReadBatches::default(), span.from));
         };
         wanted.asked = now;
         let Some(batches) = &wanted.batches else {
+            found.push((of, if wanted.error.is_some() { Found::Failing } else { Found::Running }));
             if now - wanted.since < FAILS_AFTER {
                 return Ok((ReadBatches::default(), span.from));
             }
@@ -91,15 +95,42 @@ impl ColdReads {
             return Err(SegmentError::Io { path: self.segments.dir().to_owned(), source });
         };
         let (read, next) = fitting(batches, span);
-        if read.bytes > 0 {
-            wanted.taken.notify_one();
-            all.remove(&key);
+        if read.bytes == 0 {
+            found.push((of, Found::Ready(batches.len())));
+            return Ok((read, next));
+        }
+        wanted.taken.notify_one();
+        all.remove(&key);
+        drop(all);
+        let goes_on = self.segments.is_evicted(of.partition, next);
+        found.push((of, if goes_on { Found::Taken(read.bytes) } else { Found::Finished }));
+        // The next read then runs while the client works. It must not take a place that a waiting fetch needs.
+        if goes_on && self.places.available_permits() >= READS_OF_FETCH_MAX {
+            found.push((FetchPartition { from: Offset(next), ..of }, Found::NotStarted));
         }
         Ok((read, next))
     }
 
+    /// Starts the reads for which a fetch of `bytes_max` and the cache have room.
+    pub(super) fn start(self: &Arc<Self>, found: &[(FetchPartition, Found)], bytes_max: usize, turns: &Mutex<Turns>) {
+        if found.is_empty() {
+            return;
+        }
+        let ((cache, block), now) = (self.segments.cache_sizes(), Instant::now());
+        let chosen = turns.lock().choose(found, Room { response: bytes_max, cache, block }, now);
+        let mut all = self.wanted.lock();
+        for (of, ahead_bytes) in chosen {
+            let key = (of.partition, of.from);
+            if all.len() < WANTED_MAX && !all.contains_key(&key) {
+                let (taken, bytes_max) = (Arc::new(Notify::new()), of.bytes_max.min(bytes_max).min(READ_BYTES_MAX));
+                all.insert(key, Wanted { since: now, asked: now, batches: None, error: None, taken: taken.clone() });
+                tokio::spawn(self.clone().run(key, bytes_max, ahead_bytes, taken));
+            }
+        }
+    }
+
     /// Reads until it succeeds or no fetch asks any more, and then keeps its place until the batches are taken.
-    async fn run(self: Arc<Self>, key: Key, bytes_max: usize, taken: Arc<Notify>) {
+    async fn run(self: Arc<Self>, key: Key, bytes_max: usize, ahead_bytes: u64, taken: Arc<Notify>) {
         let is_own = |wanted: &Wanted| Arc::ptr_eq(&wanted.taken, &taken);
         let unasked_for = || self.wanted.lock().get(&key).filter(|it| is_own(it)).map(|it| it.asked.elapsed());
         loop {
@@ -109,7 +140,7 @@ impl ColdReads {
             if unasked_for().is_none_or(|time| time >= FAILS_AFTER) {
                 break;
             }
-            let error = match self.read(key, bytes_max).await {
+            let error = match self.read(key, bytes_max, ahead_bytes).await {
                 Ok(batches) if !batches.is_empty() => {
                     self.update(key, |wanted| wanted.batches = Some(batches));
                     self.waiters.wake(&[key.0]);
@@ -140,11 +171,11 @@ impl ColdReads {
         }
     }
 
-    async fn read(&self, (of, from): Key, bytes_max: usize) -> Result<Bytes, SegmentError> {
+    async fn read(&self, (of, from): Key, bytes_max: usize, ahead_bytes: u64) -> Result<Bytes, SegmentError> {
         let segments = self.segments.clone();
         let failed = |source| SegmentError::Io { path: self.segments.dir().to_owned(), source };
         let read = tokio::task::spawn_blocking(move || {
-            segments.read_archived(of, from, bytes_max).map(|read| match &read.pieces[..] {
+            segments.read_archived(of, from, bytes_max, ahead_bytes).map(|read| match &read.pieces[..] {
                 [super::ReadPiece::Memory(bytes)] => Ok(bytes.clone()),
                 _ => read.concat(),
             })

@@ -15,11 +15,13 @@ pub mod sessions;
 pub(crate) mod spans;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod waiters;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use cold::ColdReads;
@@ -29,6 +31,7 @@ use partition::{End, View};
 pub(crate) use partition::{Isolation, PartitionRead};
 use plan::{Gathered, Pass, ReadParams};
 use sessions::{Sessions, Watched};
+use turns::Turns;
 use waiters::Waiters;
 
 use crate::config::limits::ANSWERS_BYTES_MAX;
@@ -115,6 +118,8 @@ pub struct Reader {
     segments: Segments,
     waiters: Arc<Waiters>,
     cold: Arc<ColdReads>,
+    /// Each connection has its own.
+    turns: Arc<Mutex<Turns>>,
     memory: Arc<Memory>,
     sessions: Arc<Sessions>,
 }
@@ -125,11 +130,17 @@ impl Reader {
         let waiters = Arc::<Waiters>::default();
         Self {
             cold: ColdReads::new(segments.clone(), waiters.clone()),
+            turns: Arc::default(),
             segments,
             waiters,
             memory: Memory::new(ANSWERS_BYTES_MAX),
             sessions: Arc::new(Sessions::new(sessions_max)),
         }
+    }
+
+    /// Returns a reader whose cold reads do not take turns with this one's.
+    pub(crate) fn for_connection(&self) -> Self {
+        Self { turns: Arc::default(), ..self.clone() }
     }
 
     /// Limits the memory of all fetch responses, to at most the default.
@@ -245,18 +256,19 @@ impl Reader {
         if let Some(gathered) = in_memory {
             return gathered.holding(share);
         }
-        let (segments, cold, pass) = (self.segments.clone(), self.cold.clone(), pass.clone());
+        let (Self { segments, cold, turns, .. }, pass) = (self.clone(), pass.clone());
         let read = tokio::task::spawn_blocking(move || {
-            let _pin = pin;
+            let (_pin, mut evicted) = (pin, Vec::new());
             let gathered = pass.gather(bytes_max, |params| {
                 if params.of.partition == OFFSETS {
                     return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, true);
                 }
                 view.read(&segments, params, |visible, span| {
                     let local = segments.read_local(params.of.partition, visible, span);
-                    Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span)))
+                    Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span, &mut evicted)))
                 })
             });
+            cold.start(&evicted, pass.fetch.bytes_max, &turns);
             gathered.expect("a read that may use files always has an answer").holding(share)
         });
         read.await.unwrap_or_else(|error| match error.try_into_panic() {

@@ -136,7 +136,7 @@ impl Order {
         drop(pin);
         let read = match local {
             Some(read) => read.map(|(batches, _)| batches),
-            None if may_download => segments.read_archived(self.of, Offset(from), 0),
+            None if may_download => segments.read_archived(self.of, Offset(from), 0, 0),
             None => return Err(Unwritten::Evicted),
         };
         match read {

@@ -56,11 +56,11 @@ impl Shared {
         cache.discard(&archived.bundle.key(), archived.bundle_len, range);
     }
 
-    /// Starts to download the beginning of the segment at `offset`, if it is evicted.
-    fn prefetch_segment(&self, partition: &Partition, offset: i64) {
+    /// Starts to download the first `bytes` of the segment at `offset`, if it is evicted.
+    fn prefetch_segment(&self, partition: &Partition, offset: i64, bytes: u64) {
         let Some(segment) = partition.segment_from(offset) else { return };
         if let Some((cache, archived)) = self.cache.get().zip(partition.evicted(segment.base)) {
-            let end = archived.range(&segment, Kind::Log).end.min(archived.position + 2 * BLOCK_BYTES);
+            let end = archived.range(&segment, Kind::Log).end.min(archived.position + bytes);
             cache.prefetch(&archived.bundle.key(), archived.bundle_len, archived.position..end);
         }
     }
@@ -72,7 +72,19 @@ impl Segments {
         let _ = self.shared.cache.set(cache);
     }
 
+    /// Returns the bytes that the cache of downloaded blocks may have, and those of one block.
+    pub(crate) fn cache_sizes(&self) -> (u64, u64) {
+        (self.shared.cache.get().map_or(0, Cache::capacity), BLOCK_BYTES)
+    }
+
+    /// Returns whether a read at this offset needs the store.
+    pub(crate) fn is_evicted(&self, of: TopicPartition, offset: i64) -> bool {
+        let Some(partition) = self.shared.table.read().get(&of).cloned() else { return false };
+        partition.segment_from(offset).is_some_and(|segment| partition.evicted(segment.base).is_some())
+    }
+
     /// Reads whole batches from the one segment that has `from`, into memory. It blocks for downloads, so hold no pin.
+    /// About `ahead_bytes` more are downloaded for the next reads.
     ///
     /// # Errors
     /// If the offset or the partition is gone, or the store fails.
@@ -81,6 +93,7 @@ impl Segments {
         of: TopicPartition,
         from: Offset,
         bytes_max: usize,
+        ahead_bytes: u64,
     ) -> Result<ReadBatches, SegmentError> {
         let partition = self.find(of, self.visible().ok_or(SegmentError::UnknownPartition)?)?;
         let mut from = from.0;
@@ -92,10 +105,10 @@ impl Segments {
                 return self.read(of, visible, Offset(from), 0, true);
             }
             let Some(reading) = Reading::open(&self.shared, &partition, segment)? else { continue };
-            let (read, next) = reading.read(from, segment.next, bytes_max, true)?;
+            let (read, next) = reading.reading_ahead(ahead_bytes).read(from, segment.next, bytes_max, true)?;
             let left = (segment.next - next) as f64 / (segment.next - segment.base) as f64;
-            if left * (segment.len as f64) < (2 * BLOCK_BYTES) as f64 {
-                self.shared.prefetch_segment(&partition, segment.next);
+            if let beyond @ 1.. = ahead_bytes.saturating_sub((left * segment.len as f64) as u64) {
+                self.shared.prefetch_segment(&partition, segment.next, beyond);
             }
             if read.bytes > 0 {
                 return Ok(read);

@@ -101,6 +101,15 @@ impl<'a> Reading<'a> {
         Self { shared, partition, segment, rules, log, cold: None }
     }
 
+    /// Limits what an evicted segment downloads ahead.
+    pub(super) fn reading_ahead(mut self, bytes: u64) -> Self {
+        if let Some((cache, archived)) = self.shared.cache.get().zip(self.cold.as_ref()) {
+            let range = archived.range(&self.segment, Kind::Log);
+            self.log = cache.file_reading_ahead(archived.bundle.key(), archived.bundle_len, range, bytes);
+        }
+        self
+    }
+
     fn is_cold(&self) -> bool {
         self.cold.is_some()
     }

@@ -22,6 +22,7 @@ pub(super) struct CacheFile {
     key: String,
     bundle_len: u64,
     range: Range<u64>,
+    ahead_blocks: u64,
     /// The block that was read last, by number. Many small reads then need one download, even without room on disk.
     last: Mutex<Option<(u64, Arc<Content>)>>,
     failure: Mutex<Option<Failure>>,
@@ -35,8 +36,8 @@ struct Failure {
 }
 
 impl CacheFile {
-    pub fn new(cache: Cache, key: String, bundle_len: u64, range: Range<u64>) -> Self {
-        Self { cache, key, bundle_len, range, last: Mutex::default(), failure: Mutex::default() }
+    pub fn new(cache: Cache, key: String, bundle_len: u64, range: Range<u64>, ahead_blocks: u64) -> Self {
+        Self { cache, key, bundle_len, range, ahead_blocks, last: Mutex::default(), failure: Mutex::default() }
     }
 
     fn block(&self, number: u64) -> Block {
@@ -78,7 +79,8 @@ impl CacheFile {
         let content = self.cache.request(&block)?;
         // A consumer may use a new file for each fetch, so it is the cache that shows whether a read continues another.
         if number == self.range.start / BLOCK_BYTES || self.cache.knows(&self.block(number - 1)) {
-            self.cache.prefetch(&self.key, self.bundle_len, (number + 1) * BLOCK_BYTES..self.range.end);
+            let end = (number + 1 + self.ahead_blocks).saturating_mul(BLOCK_BYTES).min(self.range.end);
+            self.cache.prefetch(&self.key, self.bundle_len, (number + 1) * BLOCK_BYTES..end);
         }
         self.cache.wait(&block.key, &content)
     }

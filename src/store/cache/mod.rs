@@ -117,7 +117,23 @@ impl Cache {
     ///
     /// The file keeps the block that it read last, also one that has left the cache. So it should not be kept idle.
     pub fn file(&self, key: String, len: u64, range: Range<u64>) -> Arc<dyn File> {
-        Arc::new(file::CacheFile::new(self.clone(), key, len, range))
+        self.file_reading_ahead(key, len, range, u64::MAX)
+    }
+
+    /// Returns such a file that downloads at most `ahead_bytes` beyond the block that is read.
+    pub(crate) fn file_reading_ahead(
+        &self,
+        key: String,
+        len: u64,
+        range: Range<u64>,
+        ahead_bytes: u64,
+    ) -> Arc<dyn File> {
+        Arc::new(file::CacheFile::new(self.clone(), key, len, range, ahead_bytes / super::BLOCK_BYTES))
+    }
+
+    /// Returns the bytes that the cache may have on the disk now.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.0.stored.capacity()
     }
 
     /// Starts to download the first few blocks of `range`, as far as there is room. Does not block.

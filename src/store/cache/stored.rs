@@ -70,6 +70,10 @@ impl StoredBlocks {
         self.index.lock().bytes
     }
 
+    pub fn capacity(&self) -> u64 {
+        self.index.lock().capacity
+    }
+
     pub fn contains(&self, block: &Block) -> bool {
         self.index.lock().blocks.contains_key(block)
     }

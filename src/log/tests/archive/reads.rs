@@ -137,7 +137,7 @@ async fn all_consumers_progress_with_downloads_slower_than_their_fetches_and_a_c
     let reader = Reader::new(rig.node(0).segments.clone(), 0);
     // The first partition has two consumers.
     let consumers =
-        partitions.iter().chain([&PARTITION]).map(|of| tokio::spawn(consume(reader.clone(), *of, 9, ROUND)));
+        partitions.iter().chain([&PARTITION]).map(|of| tokio::spawn(consume(reader.for_connection(), *of, 9, ROUND)));
     let consumers: Vec<_> = consumers.collect();
     let (faulty, cache) = (&rig.cluster.disks[0], Path::new(DIR).join("store-cache"));
     let mut most = 0;
@@ -154,6 +154,46 @@ async fn all_consumers_progress_with_downloads_slower_than_their_fetches_and_a_c
     let blocks = rig.keys("/data/").len() as u64;
     assert!((blocks..8 * blocks).contains(&downloads.hits()), "{} downloads of {blocks} blocks", downloads.hits());
     rig.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cold_reader_downloads_at_most_twice_what_it_reads_and_a_block_for_each_partition() {
+    const PARTITIONS: i32 = 16;
+    const EVICTED: i64 = 40;
+    for cache_blocks in [10, 1_000] {
+        let store = FaultyStore::new();
+        let setup = Setup::tiered(&store).with(|it| it.cache_bytes = cache_blocks * BLOCK_BYTES);
+        let rig = Rig::new(146, 1, &store, setup).await;
+        rig.create(TOPIC, "t", PARTITIONS, &format!("{TIERED} segment.bytes=185000")).await;
+        let partitions = Vec::from_iter((0..PARTITIONS).map(|partition| TopicPartition { topic: TOPIC, partition }));
+        for offset in 0..=EVICTED {
+            rig.produce(&partitions, offset, |of| body(of, offset)).await;
+        }
+        let is_evicted = |rig: &Rig| partitions.iter().all(|of| rig.first_local(0, *of) == Some(EVICTED));
+        rig.until("segments are evicted", is_evicted).await;
+
+        let (downloads, reader) =
+            (count(&store, Operation::Get, "/data/"), Reader::new(rig.node(0).segments.clone(), 0));
+        let (mut positions, mut read_bytes) = (Vec::from_iter(partitions.iter().map(|of| (*of, 0))), 0);
+        while !positions.is_empty() {
+            // As with real sizes, a response has about a quarter of a block for each partition.
+            let mut request = fetch(&positions, LONG);
+            request.partitions.iter_mut().for_each(|of| of.bytes_max = BODY_BYTES + 500);
+            let (answered, before) = (reader.fetch(request).await, read_bytes);
+            for (fetched, (of, from)) in answered.iter().zip(&mut positions) {
+                let records = records_of(fetched);
+                assert_records(&records, *of, *from..*from + records.len() as i64);
+                *from += records.len() as i64;
+                read_bytes += (records.len() * BODY_BYTES) as u64;
+            }
+            assert!(read_bytes > before, "no partition advances: {positions:?}");
+            positions.retain(|(_, from)| *from < EVICTED);
+            // A partition's first batch may span two blocks, which the first round of responses makes up for.
+            let allowed = 2 * read_bytes.max(PARTITIONS as u64 * BODY_BYTES as u64) / BLOCK_BYTES + PARTITIONS as u64;
+            assert!(downloads.hits() <= allowed, "{cache_blocks}: {} blocks for {read_bytes} bytes", downloads.hits());
+        }
+        rig.stop().await;
+    }
 }
 
 /// The times of the batches, in seconds. Each line is a segment, and the last one stays open.
