@@ -27,7 +27,7 @@ class Topic:
         self.config: dict[str, Any] = {"bootstrap.servers": cluster.bootstrap, "log_level": 0, "batch.num.messages": 16}
         self.config |= settings or {}
         admin = AdminClient(self.config)
-        admin.create_topics([NewTopic(name, partitions, factor)])[name].result(60)
+        admin.create_topics([NewTopic(name, partitions, min(factor, len(cluster.nodes)))])[name].result(60)
 
     def listed_followers(self) -> list[Node]:
         listed = AdminClient(self.config).list_topics(self.name, 60).topics[self.name].partitions[0]

@@ -6,13 +6,11 @@ import signal
 import statistics
 import time
 
-from fan_readers import MOVABLE, OLD, Readers, begin, delivered_bytes, programs
+from fan_readers import MOVABLE, OLD, Readers, begin, delivered_bytes
 from fan_topics import RECORD_BYTES, Topic
 from fan_wire import commits_behind_fetches
 from harness import Cluster, request, say, until
-from harness.needs import lacks
-from harness.network import Network
-from pytest import fixture, mark, skip
+from pytest import mark
 
 pytestmark = [
     mark.stage("fan-out"),
@@ -27,14 +25,6 @@ ACLS = ["authorizer.class.name=StandardAuthorizer", "allow.everyone.if.no.acl.fo
 TIMEOUTS = "due to request timeout", "REQTMOUT", "i/o timeout"
 BYTES_PER_MEGABIT = 125_000
 LARGE_BATCHES = {"batch.num.messages": 10_000, "linger.ms": 100}
-
-
-@fixture
-def network(case):
-    if missing := lacks("root") or lacks("nft"):
-        skip(f"its tests with limited links need {missing}")
-    programs()
-    return Network(case)
 
 
 def start(cluster):

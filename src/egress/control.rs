@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::signal::{QUEUE_MAX, Signal};
+use super::signal::Signal;
 
 /// The time between two adjustments.
 pub(crate) const TICK: Duration = Duration::from_millis(50);
@@ -53,7 +53,6 @@ pub(super) struct Tick {
     /// The part of `written` in responses that are watched, but not large.
     pub watched: f64,
     pub has_waited: bool,
-    pub peer_round_trip: Option<Duration>,
     /// The operator's limit.
     pub limit: Option<f64>,
     pub signal: Signal,
@@ -114,8 +113,7 @@ impl Control {
     /// Begins pacing if a queue has lasted. The sockets are then full, and must empty first.
     fn begin(&mut self, tick: &Tick) -> Duration {
         self.rest_ticks = self.rest_ticks.saturating_sub(1);
-        let delays_raft = tick.peer_round_trip.is_none_or(|took| took > QUEUE_MAX);
-        self.queue_score = score(self.queue_score, tick.signal.has_queue && delays_raft && self.rest_ticks == 0);
+        self.queue_score = score(self.queue_score, tick.signal.has_queue && self.rest_ticks == 0);
         if self.queue_score < QUEUE_TICKS {
             return Duration::ZERO;
         }
@@ -208,6 +206,7 @@ impl Control {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::egress::signal::QUEUE_MAX;
 
     const LINK: f64 = 10e6;
 
@@ -286,14 +285,6 @@ mod tests {
             });
         }
         assert_eq!((control.readers_rate(), control.paces_watched()), (Some(RATE_MIN * LINK), true));
-    }
-
-    #[test]
-    fn a_queue_that_heartbeats_do_not_meet_is_not_paced() {
-        let mut model = Model::new(f64::MAX);
-        model.given.peer_round_trip = Some(Duration::from_millis(1));
-        model.run(5);
-        assert_eq!((model.control.readers_rate(), model.control.is_full()), (None, false));
     }
 
     #[test]

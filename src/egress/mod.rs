@@ -2,6 +2,8 @@
 //!
 //! ```text
 //!  sockets ─ TCP_INFO ─▶ signal ─▶ control ─▶ bytes per second ─▶ bucket ─▶ turns of each connection's sender
+//!                            ▲
+//!              probes of the other nodes
 //! ```
 //!
 //! Readers with a backlog fill every queue on the link, and Raft's entries and the responses to commits then wait
@@ -12,11 +14,14 @@
 
 mod bucket;
 mod control;
+mod probes;
 mod report;
+mod response_size;
 mod sender;
 mod signal;
 mod socket;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -27,7 +32,9 @@ use parking_lot::Mutex;
 use bucket::Bucket;
 pub(crate) use control::TICK;
 use control::{Control, Tick};
+use probes::Probes;
 pub(crate) use report::{MoveReason, ReadReport, describe_metrics};
+pub(crate) use response_size::ResponseSize;
 pub(crate) use sender::ResponseKind;
 pub use sender::Sender;
 use signal::Signal;
@@ -46,11 +53,10 @@ pub(crate) struct Egress {
     written: [AtomicU64; 4],
     /// The bytes of this tick's watched responses whose connection has no `TCP_INFO`.
     unobserved: AtomicU64,
-    /// The shortest round trip of a heartbeat in this tick.
-    peer_round_trip: Mutex<Option<Duration>>,
+    probes: Mutex<Probes>,
     /// The sockets that may hold unacknowledged records.
     sockets: Mutex<Vec<Arc<Socket>>>,
-    /// The connections that are writing a large response.
+    /// The connections that wait for their turn.
     senders: AtomicUsize,
     /// What each socket gets in a second while the link is full, and otherwise 0.
     socket_rate: AtomicU64,
@@ -66,10 +72,9 @@ impl Egress {
         self.written[ResponseKind::Other as usize].fetch_add(bytes, Relaxed);
     }
 
-    /// Records how long a heartbeat took. A quick one shows that Raft waits in no queue.
-    pub fn heard_peer(&self, round_trip: Duration) {
-        let mut shortest = self.peer_round_trip.lock();
-        *shortest = Some(shortest.map_or(round_trip, |shortest| shortest.min(round_trip)));
+    /// Sets the peer addresses of the other nodes, whose paths show whether a queue is on this node's link.
+    pub fn set_other_nodes(&self, addresses: &[SocketAddr]) {
+        self.probes.lock().set_addresses(addresses, Instant::now());
     }
 
     /// Returns the size of a response that one more reader would receive within a second.
@@ -87,7 +92,7 @@ impl Egress {
         let (mut sockets, mut samples) = (std::mem::take(&mut *self.sockets.lock()), Vec::new());
         sockets.retain(|socket| socket.sample(now, &mut samples));
         self.sockets.lock().append(&mut sockets);
-        let signal = Signal::of(&samples, seconds);
+        let signal = self.of_own_link(Signal::of(&samples, seconds), now);
         let [other, small, watched, large] = self.written.each_ref().map(|bytes| bytes.swap(0, Relaxed));
         let (fetched, rate) = (small + watched + large, |bytes: u64| bytes as f64 / seconds);
         let tick = Tick {
@@ -97,7 +102,6 @@ impl Egress {
             unpaced: rate(other + small),
             watched: rate(watched),
             has_waited: self.bucket.has_delayed(now),
-            peer_round_trip: self.peer_round_trip.lock().take(),
             limit: limit.map(|limit| limit as f64),
             signal,
         };
@@ -112,6 +116,13 @@ impl Egress {
             report.bytes_per_second = control.fetched() as u64;
             (report.is_full, report.limit_bytes_per_second) = (control.is_full(), self.bucket.rate());
         });
+    }
+
+    /// Drops the signs of a full link unless that link is this node's own.
+    fn of_own_link(&self, signal: Signal, now: Instant) -> Signal {
+        let mut probes = self.probes.lock();
+        probes.advance((signal.has_queue || signal.is_congested).then_some(signal.wait), now);
+        if probes.is_queue_own() { signal } else { Signal { has_queue: false, is_congested: false, ..signal } }
     }
 
     /// Returns the part of this node's bytes that readers get.

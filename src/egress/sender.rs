@@ -5,12 +5,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::time::Sleep;
 
-use super::Egress;
 use super::socket::Socket;
+use super::{Egress, ResponseSize};
 
 pub(super) const PACED_ABOVE: usize = 16 << 10;
 /// A smaller response has too few segments to say anything about the link.
@@ -42,8 +42,9 @@ impl ResponseKind {
 #[derive(Debug, Default)]
 pub struct Sender {
     egress: Arc<Egress>,
+    size: Arc<ResponseSize>,
     socket: Option<Arc<Socket>>,
-    /// It counts among the connections that are writing a large response.
+    /// It counts among the connections that wait for their turn. One that waits for its client does not.
     is_counted: bool,
     /// The unwritten bytes of its turn, and the wait for that turn's start.
     turn_bytes: usize,
@@ -51,17 +52,23 @@ pub struct Sender {
 }
 
 impl Sender {
-    pub(crate) fn new(egress: Arc<Egress>) -> Self {
-        Self { egress, socket: None, is_counted: false, turn_bytes: 0, turn: None }
+    pub(crate) fn new(egress: Arc<Egress>, size: Arc<ResponseSize>) -> Self {
+        Self { egress, size, socket: None, is_counted: false, turn_bytes: 0, turn: None }
     }
 
     /// Lets the node sample the connection's socket, for as long as this sender lives.
     pub(crate) fn watch(&mut self, socket: RawFd) {
-        self.socket = Socket::new(socket).map(Arc::new);
+        self.socket = Socket::new(socket, self.size.clone()).map(Arc::new);
     }
 
     /// Returns how many bytes may be written now. The next response has this kind, and `rest` unwritten bytes.
     pub(crate) fn poll_allowed(&mut self, kind: ResponseKind, rest: usize, cx: &mut Context<'_>) -> Poll<usize> {
+        let allowed = self.poll_turn(kind, rest, cx);
+        self.set_counted(allowed.is_pending());
+        allowed
+    }
+
+    fn poll_turn(&mut self, kind: ResponseKind, rest: usize, cx: &mut Context<'_>) -> Poll<usize> {
         if self.egress.bucket.rate().is_none() {
             (self.turn, self.turn_bytes) = (None, 0);
             return Poll::Ready(usize::MAX);
@@ -71,11 +78,11 @@ impl Sender {
             (self.turn, self.turn_bytes) = (None, 0);
             return Poll::Ready(rest);
         }
-        self.set_counted(true);
         if self.turn_bytes == 0 {
             let now = Instant::now();
             let (start, bytes) = self.egress.bucket.reserve(rest, now).unwrap_or((now, rest));
             self.turn_bytes = bytes;
+            self.size.add(0, start.saturating_duration_since(now));
             self.turn = (start > now).then(|| Box::pin(tokio::time::sleep_until(start.into())));
         }
         if let Some(turn) = &mut self.turn {
@@ -85,14 +92,14 @@ impl Sender {
         Poll::Ready(self.turn_bytes)
     }
 
-    /// Counts written bytes of one response, of which `rest` are left.
-    pub(crate) fn wrote(&mut self, kind: ResponseKind, bytes: usize, rest: usize) {
+    /// Counts written bytes of one response.
+    pub(crate) fn wrote(&mut self, kind: ResponseKind, bytes: usize) {
         self.egress.written[kind as usize].fetch_add(bytes as u64, Relaxed);
         if matches!(kind, ResponseKind::Other | ResponseKind::Small) {
             return;
         }
         self.turn_bytes = self.turn_bytes.saturating_sub(bytes);
-        self.set_counted(self.is_counted && rest > 0);
+        self.size.add(bytes, Duration::ZERO);
         match &self.socket {
             Some(socket) if socket.enlist() => self.egress.sockets.lock().push(socket.clone()),
             Some(_) => {}

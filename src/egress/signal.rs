@@ -37,6 +37,7 @@ pub(super) struct Signal {
     pub delivered: u64,
     /// The bytes that the kernel has taken and will deliver without any further write.
     pub underway: u64,
+    pub wait: Duration,
     pub has_queue: bool,
     /// The network holds several readers back, by a queue or by losses.
     pub is_congested: bool,
@@ -45,7 +46,8 @@ pub(super) struct Signal {
 impl Signal {
     pub fn of(samples: &[Sample], seconds: f64) -> Self {
         let prompt: Vec<&Sample> = samples.iter().filter(|it| !it.is_client_slow).collect();
-        let has_queue = wait(&prompt, seconds).is_some_and(|wait| wait > QUEUE_MAX);
+        let wait = wait(&prompt, seconds).unwrap_or_default();
+        let has_queue = wait > QUEUE_MAX;
         // A small response leaves nothing unsent, so it needs both other signs.
         let signs = |it: &Sample| u8::from(it.unsent > 0) + u8::from(it.has_lost) + u8::from(has_queue);
         let is_held_back = |it: &&&Sample| !it.is_window_limited && signs(it) >= 2;
@@ -54,6 +56,7 @@ impl Signal {
         Self {
             delivered,
             underway: prompt.iter().map(|it| it.in_flight + it.unsent).sum(),
+            wait,
             has_queue,
             is_congested: held_back().count() > 1 && held_back().map(|it| it.delivered).sum::<u64>() > delivered / 2,
         }

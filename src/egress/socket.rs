@@ -1,11 +1,13 @@
 //! Asks the kernel how a client's socket has fared since the last tick (`TCP_INFO`). Only Linux answers.
 
 use std::os::fd::RawFd;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use super::signal::Sample;
+use super::{ResponseSize, TICK};
 
 /// Counters that are older say nothing about the last tick.
 const COUNTERS_VALID_FOR: Duration = Duration::from_secs(2);
@@ -15,6 +17,11 @@ const SLOW_CLIENT_FOR: Duration = Duration::from_millis(500);
 const LOSSY_FOR: Duration = Duration::from_secs(2);
 /// A receiver may hold back the acknowledgement of this many segments.
 const DELAYED_SEGMENTS: u32 = 2;
+/// A receiver that reads slowly but steadily may be a proxy before a slow link. Its responses may take this many times
+/// as long as on a slow network, which is still below the clients' timeouts.
+const SLOW_READER_FACTOR: u32 = 5;
+/// A receiver that has read nothing for this long is busy with other work, and that time does not count.
+const READING_FOR: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Socket(Mutex<State>);
@@ -29,6 +36,8 @@ struct State {
     window_max: u32,
     narrow_at: Option<Instant>,
     lost_at: Option<Instant>,
+    delivered_at: Option<Instant>,
+    size: Arc<ResponseSize>,
 }
 
 /// The fields of `tcp_info` that are used. An old kernel leaves the newer ones at 0.
@@ -47,9 +56,11 @@ struct Info {
 
 impl Socket {
     /// Returns None if the system has no information on this socket.
-    pub fn new(fd: RawFd) -> Option<Self> {
-        let last = Some((Instant::now(), info(fd)?));
-        Some(Self(Mutex::new(State { fd: Some(fd), last, ..State::default() })))
+    pub fn new(fd: RawFd, size: Arc<ResponseSize>) -> Option<Self> {
+        let first = info(fd)?;
+        size.begin();
+        let (last, window_max) = (Some((Instant::now(), first)), first.window);
+        Some(Self(Mutex::new(State { fd: Some(fd), last, window_max, size, ..State::default() })))
     }
 
     /// Ends the sampling. Returns whether the socket is still in the list.
@@ -75,9 +86,12 @@ impl Socket {
             if new.retransmitted != old.retransmitted {
                 state.lost_at = Some(now);
             }
+            if new.acknowledged != old.acknowledged {
+                state.delivered_at = Some(now);
+            }
             let is_within = |at: Option<Instant>, time| at.is_some_and(|at| now - at < time);
             let in_flight = new.segments_in_flight.saturating_sub(DELAYED_SEGMENTS);
-            samples.push(Sample {
+            let sample = Sample {
                 delivered: new.acknowledged.saturating_sub(old.acknowledged),
                 in_flight: u64::from(in_flight) * u64::from(new.segment_bytes),
                 unsent: new.unsent.into(),
@@ -86,10 +100,28 @@ impl Socket {
                 is_client_slow: is_within(state.narrow_at, SLOW_CLIENT_FOR),
                 is_window_limited: new.window_limited.saturating_sub(old.window_limited) > (now - then) / 4,
                 has_lost: is_within(state.lost_at, LOSSY_FOR),
-            });
+            };
+            state.size.add(0, time_underway(&sample, is_within(state.delivered_at, READING_FOR)));
+            samples.push(sample);
         }
         state.is_listed
     }
+}
+
+/// Returns how much of a tick counts as the time that the network took for a response.
+fn time_underway(sample: &Sample, is_reading: bool) -> Duration {
+    // With bytes in flight, a small window only means that they wait in the network.
+    let is_held_by_client = sample.is_client_slow || (sample.is_window_limited && sample.in_flight == 0);
+    match (sample.in_flight + sample.unsent > 0, is_held_by_client, is_reading) {
+        (true, false, _) => TICK,
+        (true, true, true) => TICK / SLOW_READER_FACTOR,
+        (true, true, false) | (false, ..) => Duration::ZERO,
+    }
+}
+
+/// Returns the round trip of a socket, once its handshake has ended.
+pub(super) fn round_trip(fd: RawFd) -> Option<Duration> {
+    info(fd).map(|info| info.round_trip).filter(|took| !took.is_zero())
 }
 
 #[cfg(target_os = "linux")]

@@ -107,7 +107,7 @@ pub struct Connection<S> {
 }
 
 impl<S: Service> Connection<S> {
-    /// Creates a connection. `socket` is the one below `stream`, unless another node relays the client.
+    /// Creates a connection. `socket` is the one below `stream`.
     pub fn new(
         (stream, socket): (Stream, Option<RawFd>),
         peer: SocketAddr,

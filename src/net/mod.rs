@@ -154,7 +154,7 @@ pub trait Service: Clone + Send + Unpin + 'static {
 
 impl Service for Api {
     fn sender(&self) -> Sender {
-        Sender::new(self.log.egress().clone())
+        Sender::new(self.log.egress().clone(), self.response_size())
     }
 
     fn for_connection(&self) -> Self {
@@ -419,7 +419,8 @@ fn serve_relayed<S: Service>(
     let (caller, service) = register(service, &relayed.principal, &relayed.host);
     let address = relayed.host.trim_start_matches('/').parse().unwrap_or(IpAddr::from([0; 4]));
     let stream = Stream::Buffered(Box::new(tokio::io::join(relayed.halves.0, relayed.halves.1)));
-    let connection = Connection::new((stream, None), (address, 0).into(), service, caller, settings, shared.clone());
+    let connection =
+        Connection::new((stream, relayed.socket), (address, 0).into(), service, caller, settings, shared.clone());
     let counted = Counted::new();
     async move {
         let _counted = counted;

@@ -179,7 +179,7 @@ impl WriteQueue {
             let of_it = written.min(*rest);
             *rest -= of_it;
             written -= of_it;
-            self.sender.wrote(*kind, of_it, *rest);
+            self.sender.wrote(*kind, of_it);
             if *rest > 0 {
                 return;
             }

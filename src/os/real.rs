@@ -48,6 +48,11 @@ pub(crate) mod net {
     pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
     pub(crate) use tokio::net::{TcpListener, TcpStream};
 
+    /// Returns the descriptor of a socket, for `TCP_INFO`.
+    pub(crate) fn descriptor(stream: &TcpStream) -> Option<std::os::fd::RawFd> {
+        Some(std::os::fd::AsRawFd::as_raw_fd(stream))
+    }
+
     /// Turns SO_KEEPALIVE on.
     pub(crate) fn keep_alive(stream: &TcpStream) -> std::io::Result<()> {
         socket2::SockRef::from(stream).set_keepalive(true)

@@ -167,13 +167,19 @@ impl Api {
         self.stuck_offsets.is_stuck(std::time::Instant::now())
     }
 
-    /// Returns the most bytes of records that this connection can take in about a second.
+    /// Returns the limit of this connection's responses, for its socket to adjust.
+    pub(crate) fn response_size(&self) -> Arc<crate::egress::ResponseSize> {
+        self.reading.size.clone()
+    }
+
+    /// Takes note of a fetch. Returns the bytes of records that this connection's network carries in about a second.
     pub(super) fn response_bytes_max(&self, caller: &Caller, now: std::time::Instant) -> usize {
         // An HTTP request may have a connection of its own, whose responses could never grow.
         if self.is_session || (*caller.client_id == *SESSION_CLIENT_ID && self.link.is_relayed()) {
             return usize::MAX;
         }
-        self.reading.of_fetch(caller, now).size.bytes_max(now).min(self.log.egress().response_bytes_max())
+        drop(self.reading.of_fetch(caller, now));
+        self.reading.size.next_limit().min(self.log.egress().response_bytes_max())
     }
 
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
@@ -197,7 +203,8 @@ impl Api {
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
         let (alive, share_sessions) = (Arc::default(), ShareSessions::default());
-        let (reading, node) = (self.reading.for_connection(), self.clone());
+        let (reading, node) =
+            (self.reading.for_connection(), Self { reader: self.reader.for_connection(), ..self.clone() });
         Self { link, gaps, backlog, lockstep, reading, stuck_offsets, alive, share_sessions, login, throttle, ..node }
     }
 }

@@ -14,7 +14,7 @@
 //!   always waits for the full time.
 //! - If a client would not read the response until its commit returns, the fetch is held until that commit is answered
 //!   (`connection::lockstep`). Kafka responds at once.
-//! - A response holds about what its connection takes in a second (`connection::reading`). Kafka has no such limit.
+//! - A response holds about what its network carries in a second (`egress`). Kafka has no such limit.
 //! - The leader redirects a consumer to a follower (KIP-392) in its rack, or when its own link is full (`spread`). A
 //!   fresh follower then serves it from its applied state. A fetch beyond that state waits, and gets
 //!   OFFSET_NOT_AVAILABLE on timeout. Only the leader reports an offset past the end as out of range, and only after it
@@ -163,15 +163,17 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
 }
 
 /// Returns the request's limits, within those of the node, the client's quota and the connection. Also returns whether
-/// the connection's is the lowest.
+/// the connection's may be the lowest. A proxying node writes its own into the request.
 fn limits(call: &Call<'_>, request: &FetchRequest, began: Instant) -> (Fetch, bool) {
     let allowed = fetch_bytes_max(call.api, call.caller, FETCH_SECONDS_MAX);
     let wait_max = Duration::from_millis(request.max_wait_ms.clamp(0, FETCH_WAIT_MS_MAX).unsigned_abs().into());
     let bytes_min = usize::try_from(request.min_bytes).unwrap_or(0).min(allowed);
     let wait_max = call.api.backlog.wait_max(wait_max, bytes_min, began);
     let requested = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX).min(allowed);
-    let bytes_max = requested.min(call.api.response_bytes_max(call.caller, began).max(bytes_min));
-    (Fetch { partitions: Vec::new(), wait_max, bytes_min, bytes_max, may_be_ahead: false }, bytes_max < requested)
+    let fitting = call.api.response_bytes_max(call.caller, began);
+    let bytes_max = requested.min(fitting.max(bytes_min));
+    let is_limited = bytes_max < requested || (fitting < usize::MAX && call.api.link.is_relayed());
+    (Fetch { partitions: Vec::new(), wait_max, bytes_min, bytes_max, may_be_ahead: false }, is_limited)
 }
 
 /// Waits for the lockstep hold, if there is one, then reads. The hold counts towards the fetch's maximum wait.
@@ -206,7 +208,7 @@ async fn read(
     }
     api.lockstep.answered(bytes, now.into());
     let mut state = api.reading.state();
-    state.answered(bytes, now);
+    state.new_bytes += bytes;
     let had_no_room = |found: &&PartitionRead| found.result.as_ref().is_ok_and(|it| it.cut && it.bytes == 0);
     state.passed_over = answered.fetched.iter().find(had_no_room).map(|found| found.partition);
     let first = first.min(answered.fetched.len());

@@ -1,6 +1,7 @@
 //! The periodic work for a node's readers: it adjusts their pace, measures them, and starts the leader's moves.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -21,6 +22,8 @@ const BUSY_NODE_RATE_MIN: f64 = 256.0 * 1024.0;
 const REPLICAS_KNOWN_FOR: Duration = Duration::from_secs(60);
 /// A follower counts as lost when it has not been fresh for this long.
 const LOST_AFTER: Duration = Duration::from_secs(3);
+/// How often the other nodes' names are resolved again.
+const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 
 impl Api {
     /// Paces and spreads this node's readers until the future is dropped.
@@ -28,7 +31,7 @@ impl Api {
         let (api, (_running, stopped)) = (self.clone(), mpsc::channel());
         // As a task, it would wait behind a thousand busy connections just when it is needed.
         tokio::task::spawn_blocking(move || pace(&api, &stopped));
-        balance(&self).await;
+        tokio::join!(balance(&self), resolve_other_nodes(&self));
     }
 }
 
@@ -38,6 +41,26 @@ fn pace(api: &Api, stopped: &mpsc::Receiver<()>) {
         // The value −1, which stands for no limit, is no `u64`.
         let limit = api.log.read(|it| api.settings.current(it.configs(), NETWORK_OUT));
         api.log.egress().adjust(std::mem::replace(&mut last, Instant::now()).elapsed(), limit);
+    }
+}
+
+/// Keeps the addresses current at which `egress` probes the other nodes.
+async fn resolve_other_nodes(api: &Api) {
+    let (mut known, mut due) = (Vec::new(), Instant::now());
+    loop {
+        let status = api.cluster.status();
+        let others = status.members.iter().filter(|member| member.node_id != status.node_id);
+        let names: Vec<String> = others.map(|member| member.rpc.clone()).collect();
+        if names != known || due <= Instant::now() {
+            let mut addresses: Vec<SocketAddr> = Vec::new();
+            for name in &names {
+                // Raft's own connections report a name that does not resolve.
+                addresses.extend(tokio::net::lookup_host(name).await.into_iter().flatten());
+            }
+            api.log.egress().set_other_nodes(&addresses);
+            (known, due) = (names, Instant::now() + RESOLVE_EVERY);
+        }
+        tokio::time::sleep(MEASURE_EVERY).await;
     }
 }
 

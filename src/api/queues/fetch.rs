@@ -187,7 +187,7 @@ async fn run(mut exchange: Exchange, key: SessionKey, limits: Limits, mut respon
                 records::deliver(&mut exchange, acquired, batches);
                 let (reading, now) = (exchange.api.reading.clone(), Instant::now());
                 let (encoded, mut state) = (exchange.encode(), reading.state());
-                state.answered(encoded.iter().map(|piece| piece.len()).sum(), now);
+                state.new_bytes += encoded.iter().map(|piece| piece.len()).sum::<usize>();
                 // Only the leader serves share groups.
                 state.limit_to(1, now);
                 return Some(encoded);

@@ -158,8 +158,7 @@ impl Client {
             Ok(link) => link.exchange(message::APPEND, &pieces, ANSWER_WITHIN).await,
             Err(error) => Err(error),
         };
-        let appended = answered.and_then(appended).inspect(|_| self.peers.egress.heard_peer(sent.elapsed()));
-        self.drop_on_error(appended)
+        self.drop_on_error(answered.and_then(appended))
     }
 
     async fn open_stream<'s, S>(&'s mut self, mut input: S) -> Result<AppendStream<'s>, RPCError<TypeConfig>>

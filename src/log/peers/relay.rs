@@ -4,6 +4,7 @@
 //! handshake and one `RELAY` frame with its response, the stream holds Kafka's frames.
 
 use std::io;
+use std::os::fd::RawFd;
 use std::sync::Arc;
 
 use super::frame::{self, FrameReader};
@@ -23,10 +24,17 @@ pub(crate) struct Relayed {
     pub principal: String,
     pub host: String,
     pub halves: (ReadHalf, WriteHalf),
+    /// The socket below the halves.
+    pub socket: Option<RawFd>,
 }
 
 /// Hands an incoming connection over to whoever serves clients.
-pub(super) async fn accept(mut reader: FrameReader<ReadHalf>, mut writer: WriteHalf, peers: &Peers) -> io::Result<()> {
+pub(super) async fn accept(
+    mut reader: FrameReader<ReadHalf>,
+    mut writer: WriteHalf,
+    socket: Option<RawFd>,
+    peers: &Peers,
+) -> io::Result<()> {
     let first = tokio::time::timeout(ANSWER_WITHIN, reader.next()).await??.ok_or(io::ErrorKind::UnexpectedEof)?;
     expect(&first, message::RELAY)?;
     let ((name, host), both_names) = message::decode(first.body).map_err(io::Error::other)?;
@@ -34,7 +42,7 @@ pub(super) async fn accept(mut reader: FrameReader<ReadHalf>, mut writer: WriteH
     let place = peers.relays.get().and_then(|relays| relays.try_reserve().ok());
     let place = place.ok_or_else(|| io::Error::other("this node serves no clients now"))?;
     frame::write(&mut writer, message::ANSWER, first.id, &[]).await?;
-    place.send(Relayed { principal, host, halves: (reader.into_inner(), writer) });
+    place.send(Relayed { principal, host, halves: (reader.into_inner(), writer), socket });
     Ok(())
 }
 

@@ -22,7 +22,7 @@ use super::{CONNECT_WITHIN, Counted, Peers, catch_up};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
 use crate::log::raft::types::{self, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
-use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, keep_alive};
+use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive};
 use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
 use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
@@ -81,7 +81,7 @@ pub(in crate::log) async fn secure(
 }
 
 async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &Arc<Peers>) -> io::Result<()> {
-    let _counted = Counted::new(peers);
+    let (_counted, socket) = (Counted::new(peers), descriptor(&stream));
     let (mut reader, mut writer) = secure(stream, address, peers.transport()).await?;
     let (hello, caller) = hello_with_capabilities(&mut reader).await?;
     let mine = peers.features.capabilities();
@@ -106,7 +106,7 @@ async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &A
         }
         (Class::Append, None) => Ok(()),
         (Class::Heartbeat, _) => heartbeats(reader, writer, peers).await,
-        (Class::Relay, _) => super::relay::accept(reader, writer, peers).await,
+        (Class::Relay, _) => super::relay::accept(reader, writer, socket, peers).await,
         (Class::Control | Class::Bulk, _) => calls((reader, writer), hello.class, peers, &mut None).await,
     }
 }

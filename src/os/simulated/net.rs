@@ -234,6 +234,11 @@ impl TcpStream {
     }
 }
 
+/// Returns None: a simulated connection has no socket.
+pub(crate) fn descriptor(_: &TcpStream) -> Option<std::os::fd::RawFd> {
+    None
+}
+
 /// Does nothing: a simulated connection is never lost without a reset.
 pub(crate) fn keep_alive(_: &TcpStream) -> io::Result<()> {
     Ok(())

@@ -1,4 +1,4 @@
-//! A response holds about what its connection takes in a second.
+//! A response holds about what its network carries in a second.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,8 @@ use super::*;
 use crate::queues::worker::{Worker, offsets};
 
 const MIB: usize = 1 << 20;
+/// The limit until a response has measured the network.
+const FIRST_BYTES: usize = 256 << 10;
 const BATCH_BYTES: usize = 200_000;
 
 /// Returns a fetch without a session for four partitions of 2 MB.
@@ -18,23 +20,35 @@ fn fetch_of_backlog(broker: &Broker) -> m::FetchRequest {
 }
 
 #[test]
-fn responses_start_at_one_mib_on_each_connection_and_grow_at_most_fourfold() {
+fn a_busy_application_gets_a_small_first_response_and_then_all_that_it_asks_for() {
     let Some(broker) = Broker::own(&[]) else { return };
-    let request = fetch_of_backlog(&broker);
-    for _ in 0..2 {
-        let mut client = broker.connect();
-        let mut last = fetched_bytes(&mut client, &request);
-        assert!((MIB - BATCH_BYTES..=MIB).contains(&last), "{last}");
-        until("a response has the whole backlog", || {
-            let before = std::mem::replace(&mut last, fetched_bytes(&mut client, &request));
-            assert!((MIB - BATCH_BYTES..4 * before + BATCH_BYTES).contains(&last), "{last} after {before}");
-            last > 40 * BATCH_BYTES
-        });
-    }
+    let (request, mut client) = (fetch_of_backlog(&broker), broker.connect());
+    assert!((BATCH_BYTES..=FIRST_BYTES).contains(&fetched_bytes(&mut client, &request)));
+    // It works before it reads a response, as a Java consumer does, and so also fetches late.
+    let mut poll = || {
+        client.send(&request, 12);
+        std::thread::sleep(Duration::from_millis(1_200));
+        client.receive_raw().unwrap().1.len()
+    };
+    until("a response has the whole backlog", || poll() > 40 * BATCH_BYTES);
+    assert!(poll() > 40 * BATCH_BYTES);
 }
 
 #[test]
-fn a_first_response_exceeds_one_mib_only_for_min_bytes_or_one_large_batch() {
+fn clients_that_leave_their_responses_unread_take_no_share_of_the_limit() {
+    let Some(broker) = Broker::own(&[&format!("{LIMIT}=20000000")]) else { return };
+    let request = fetch_of_backlog(&broker);
+    let _stalled = [(); 2].map(|()| {
+        let mut client = broker.connect();
+        (0..3).for_each(|_| _ = client.send(&request.clone().with_min_bytes(8_000_000), 12));
+        client
+    });
+    let mut client = broker.connect();
+    until("a response has the whole backlog", || fetched_bytes(&mut client, &request) > 40 * BATCH_BYTES);
+}
+
+#[test]
+fn a_first_response_exceeds_its_limit_only_for_min_bytes_or_one_large_batch() {
     let Some(broker) = Broker::own(&[]) else { return };
     let request = fetch_of_backlog(&broker).with_min_bytes(3 << 20).with_max_wait_ms(LONG_POLL_MS);
     let bytes = fetched_bytes(&mut broker.connect(), &request);
@@ -63,13 +77,13 @@ fn every_partition_of_a_slow_reader_gets_a_turn_without_a_session() {
 }
 
 #[test]
-fn a_first_share_fetch_acquires_one_mib_and_leaves_the_other_records_undelivered() {
+fn a_first_share_fetch_acquires_only_what_fits_and_leaves_the_other_records_undelivered() {
     let Some(broker) = Broker::own(&[]) else { return };
     let (topic, mut client) = (broker.topic(1), broker.connect());
     fill(&mut client, &topic, 0, 20, BATCH_BYTES);
     let mut worker = Worker::join(broker.connect(), &client.new_share_group(&[]), &topic);
     let mut jobs = worker.poll(500, LONG_POLL_MS);
-    assert!((1..=MIB / BATCH_BYTES).contains(&jobs.len()), "{}", jobs.len());
+    assert!((1..=FIRST_BYTES / BATCH_BYTES).contains(&jobs.len()), "{}", jobs.len());
     jobs.extend(worker.take(20 - jobs.len()));
     assert_eq!(offsets(&jobs), Vec::from_iter(0..20));
     assert!(jobs.iter().all(|job| job.deliveries == 1));

@@ -3,7 +3,6 @@
 //! `fetch` decides with this. Lock order: a connection's state before any table of [`Readers`].
 
 pub(in crate::api) mod redirects;
-mod response_size;
 pub(in crate::api) mod visit;
 
 use std::collections::BTreeMap;
@@ -15,9 +14,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::software::Returns;
 use crate::api::Caller;
+use crate::egress::ResponseSize;
 use crate::types::TopicPartition;
 use redirects::{Clients, Redirects};
-use response_size::ResponseSize;
 use visit::Visit;
 
 /// All consumers of this node.
@@ -41,6 +40,7 @@ impl Readers {
 #[derive(Debug, Default)]
 pub(in crate::api) struct Reading {
     pub node: Arc<Readers>,
+    pub size: Arc<ResponseSize>,
     state: Mutex<State>,
 }
 
@@ -48,7 +48,6 @@ pub(in crate::api) struct Reading {
 pub(in crate::api) struct State {
     is_registered: bool,
     pub returns: Returns,
-    pub size: ResponseSize,
     /// The first partition for which the last response had no room.
     pub passed_over: Option<TopicPartition>,
     /// The bytes of records that are not in `rate` yet.
@@ -73,7 +72,7 @@ pub(in crate::api) struct Target {
 
 impl Reading {
     pub fn for_connection(&self) -> Arc<Self> {
-        Arc::new(Self { node: self.node.clone(), state: Mutex::default() })
+        Arc::new(Self { node: self.node.clone(), size: Arc::default(), state: Mutex::default() })
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {
@@ -96,12 +95,6 @@ impl Reading {
 }
 
 impl State {
-    /// Records a response with so many bytes of records.
-    pub fn answered(&mut self, bytes: usize, now: Instant) {
-        self.size.answered(bytes, now);
-        self.new_bytes += bytes;
-    }
-
     /// Notes that only the first `replicas` nodes of a topic's list may serve this connection.
     pub fn limit_to(&mut self, replicas: usize, now: Instant) {
         if self.replicas.is_none_or(|(known, _)| replicas <= known) {

@@ -6,6 +6,7 @@
 //! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
 //!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
 //!   A topic with a replication factor still lists that many ids, beginning with this node's.
+//! - Only this node sees the client's network, so it lowers the `max_bytes` of a fetch to what that carries.
 //! - Without security settings, the leader sees this node's address as the client's host.
 
 use bytes::{Buf, Bytes};
@@ -39,7 +40,9 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
         return here();
     }
     let Some(upstream) = api.link.upstream(api.peer_route(), &status, caller) else { return closed() };
-    let Some(written) = upstream.send(frame.bytes.clone()) else { return closed() };
+    let fitting = APIS[frame.row].is_fetch().then(|| api.response_bytes_max(caller, std::time::Instant::now()));
+    let limited = fitting.and_then(|bytes_max| limited_to(frame, bytes_max));
+    let Some(written) = upstream.send(limited.unwrap_or_else(|| frame.bytes.clone())) else { return closed() };
     let (cluster, leader, term) = (api.cluster.clone(), status.leader.unwrap_or_default(), status.term);
     if expects_no_answer(frame) {
         // A write to a vanished host blocks without an error, so also watch for a leader change.
@@ -74,6 +77,27 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
 
 fn is_answered_here(frame: &Frame) -> bool {
     (APIS[frame.row].answered_by_proxy)(frame)
+}
+
+/// Returns a Fetch or ShareFetch with a lower `max_bytes`, or None if it needs no change or is malformed.
+fn limited_to(frame: &Frame, bytes_max: usize) -> Option<Bytes> {
+    const WITHOUT_REPLICA_ID: i16 = 15;
+    let (bytes_max, mut body) = (i32::try_from(bytes_max).ok()?, frame.body()?);
+    if APIS[frame.row].key == ApiKey::ShareFetch {
+        for _group_and_member in 0..2 {
+            let length = varint(&mut body)?.saturating_sub(1);
+            body.advance(length.min(body.len()));
+        }
+        let _session_epoch = body.try_get_i32().ok()?;
+    } else if frame.version < WITHOUT_REPLICA_ID {
+        let _replica_id = body.try_get_i32().ok()?;
+    }
+    let [_max_wait_ms, min_bytes, max_bytes] = [(); 3].map(|()| body.try_get_i32().ok());
+    let bytes_max = bytes_max.max(min_bytes?);
+    (bytes_max < max_bytes?).then(|| {
+        let before = &frame.bytes[..frame.bytes.len() - body.len() - size_of::<i32>()];
+        [before, &bytes_max.to_be_bytes()[..], &body[..]].concat().into()
+    })
 }
 
 /// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.

@@ -306,3 +306,22 @@ fn the_proxy_detects_acks_0_in_every_produce_version() {
     }
     assert!(!expects_no_answer(&Frame::parse(Bytes::from_static(b"\0\x03\0\x01\0\0\0\0\0\0\0\0")).unwrap()));
 }
+
+#[test]
+fn a_relayed_fetch_gets_the_proxys_limit_unless_its_own_is_lower_or_its_min_bytes_higher() {
+    let fetch = |version, min, max| {
+        frame(ApiKey::Fetch, &m::FetchRequest::default().with_min_bytes(min).with_max_bytes(max), version)
+    };
+    let share_fetch = |version, min, max| {
+        let request = m::ShareFetchRequest::default().with_member_id(Some(StrBytes::from_static_str("member")));
+        frame(ApiKey::ShareFetch, &request.with_min_bytes(min).with_max_bytes(max), version)
+    };
+    let check = |frame: &dyn Fn(i16, i32, i32) -> Frame, version| {
+        for (min, max, expected) in [(1, 900, Some(500)), (700, 900, Some(700)), (1, 500, None), (-1, -1, None)] {
+            let expected = expected.map(|max| frame(version, min, max).bytes);
+            assert_eq!(limited_to(&frame(version, min, max), 500), expected, "version {version}");
+        }
+    };
+    (4..=18).for_each(|version| check(&fetch, version));
+    check(&share_fetch, 1);
+}
