@@ -43,6 +43,8 @@ func option(name, value string) kgo.Opt {
 		return kgo.SeedBrokers(strings.Split(value, ",")...)
 	case "client.rack":
 		return kgo.Rack(value)
+	case "client.software.name":
+		return kgo.SoftwareNameAndVersion(value, "3.0.0")
 	case "isolation.level":
 		levels := map[string]kgo.IsolationLevel{"read_committed": kgo.ReadCommitted()}
 		return kgo.FetchIsolationLevel(levels[value])

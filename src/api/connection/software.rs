@@ -1,9 +1,7 @@
 //! Tells from a client's ApiVersions request whether it can be trusted to come back from a follower.
 
 use crate::api::Caller;
-
-/// The software name of franz-go.
-pub(in crate::api) const FRANZ_GO: &str = "kgo";
+use crate::leader::request::software::Library;
 
 /// How a client behaves when the follower that it reads from fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -15,22 +13,34 @@ pub(in crate::api) enum Returns {
     Always,
     /// It stays until the leader epoch rises.
     WithNewEpoch,
+    /// A refused fetch brings it back, but it repeats a refused ListOffsets for five minutes (librdkafka's #4616).
+    OnlyByFetch,
+    /// It may be a renamed client of either of the last two kinds.
+    Unrecognised,
 }
 
 impl Returns {
     pub fn of(caller: &Caller, version: &str) -> Self {
-        // Wrappers send `2.16.1-rdkafka-2.16.1`, with their own version first.
-        let own = version.rsplit("rdkafka-").next().unwrap_or(version).trim_start_matches('v');
-        let numbers: Vec<u32> = own.split(['.', '-']).take(3).map_while(|part| part.parse().ok()).collect();
-        let (first, older): (&[u32], _) = match &*caller.software {
-            // Confluent's 7.4 is Apache Kafka's 3.4. Earlier versions stay with an offline replica (KAFKA-14379).
-            "apache-kafka-java" if own.ends_with("-ccs") || own.ends_with("-ce") => (&[7, 4], Self::Unknown),
-            "apache-kafka-java" => (&[3, 4], Self::Unknown),
-            FRANZ_GO => (&[1, 22, 4], Self::WithNewEpoch),
-            _ if caller.is_librdkafka() || version.contains("rdkafka-") => (&[2, 3], Self::Unknown),
-            _ => return Self::Unknown,
+        let library = caller.library();
+        let (first, older) = match library {
+            // Earlier versions stay with an offline replica (KAFKA-14379).
+            Library::Java => ([3, 4, 0], Self::Unknown),
+            Library::FranzGo => ([1, 22, 4], Self::WithNewEpoch),
+            Library::Librdkafka => ([2, 6, 1], Self::OnlyByFetch),
+            Library::Unrecognised => return Self::Unrecognised,
+            Library::Sarama | Library::KafkaPython | Library::KafkaJs | Library::Unnamed => return Self::Unknown,
         };
-        if numbers.as_slice() >= first { Self::Always } else { older }
+        if library.version(version) >= first { Self::Always } else { older }
+    }
+
+    /// Returns whether it may stay with a lost follower until the leader epoch rises.
+    pub fn needs_new_epoch(self) -> bool {
+        matches!(self, Self::WithNewEpoch | Self::Unrecognised)
+    }
+
+    /// Returns whether it may send ListOffsets to its follower, and stay there when that is refused.
+    pub fn lists_offsets_on_follower(self) -> bool {
+        matches!(self, Self::OnlyByFetch | Self::Unrecognised)
     }
 }
 
@@ -46,8 +56,10 @@ mod tests {
             ("apache-kafka-java", "7.6.1-ccs", Returns::Always),
             ("apache-kafka-java", "6.2.0-ce", Returns::Unknown),
             ("apache-kafka-java", "unknown", Returns::Unknown),
-            ("librdkafka", "2.3.0", Returns::Always),
-            ("librdkafka", "2.0.2", Returns::Unknown),
+            ("librdkafka", "2.6.1", Returns::Always),
+            ("librdkafka", "2.6.0", Returns::OnlyByFetch),
+            ("karafka", "v2.7.0-rdkafka-ruby-v0.17.0-librdkafka-v2.4.0", Returns::OnlyByFetch),
+            ("shipping", "9.0.0", Returns::Unrecognised),
             ("confluent-kafka-python", "2.16.1-rdkafka-2.16.1", Returns::Always),
             ("confluent-kafka-javascript", "1.2.0-librdkafka-2.8.0", Returns::Always),
             ("karafka", "v2.5.0-rdkafka-ruby-v0.21.0-librdkafka-v2.11.0", Returns::Always),

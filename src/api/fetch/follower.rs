@@ -7,10 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::spread;
-use crate::api::connection::software::FRANZ_GO;
 use crate::api::view::{PartitionRole, id};
 use crate::api::{Api, Call};
 use crate::egress::MoveReason;
+use crate::leader::request::software::Library;
 use crate::types::{Offset, TopicPartition};
 
 /// How often a waiting fetch checks that its follower still serves.
@@ -48,7 +48,8 @@ pub(super) fn refusal(api: &Api) -> Option<MoveReason> {
 /// Returns the leader and its epoch, if a refusal must also name it as the preferred replica. After the error alone,
 /// franz-go would ask this follower again for half an hour.
 pub(super) fn way_back(call: &Call<'_>, role: PartitionRole) -> Option<(i32, i32)> {
-    if matches!(role, PartitionRole::Leads(_)) || *call.caller.software != *FRANZ_GO || !call.api.names_leaders() {
+    let may_be_franz_go = || matches!(call.caller.library(), Library::FranzGo | Library::Unrecognised);
+    if matches!(role, PartitionRole::Leads(_)) || !may_be_franz_go() || !call.api.names_leaders() {
         return None;
     }
     let status = call.api.cluster.status();

@@ -12,7 +12,6 @@ use super::spread;
 use crate::api::Call;
 use crate::api::connection::reading::State;
 use crate::api::connection::reading::redirects::{REDIRECT_HOLDS_FOR, Return};
-use crate::api::connection::software::Returns;
 use crate::api::view::{id, preferred_replica};
 use crate::config::log_throttle::LogThrottle;
 use crate::egress::MoveReason;
@@ -92,7 +91,7 @@ impl Redirect {
         let mut state = call.api.reading.state();
         for Redirected { named, to, from, has_records } in partitions {
             state.redirects.add(named, from, has_records, now);
-            if state.returns == Returns::WithNewEpoch {
+            if state.returns.needs_new_epoch() {
                 call.api.reading.node.needs_new_epoch.lock().insert(to.0.unsigned_abs().into(), epoch);
             }
             if state.redirects.set_away(true) {

@@ -16,7 +16,9 @@ use row::{ApiRow, row};
 pub static APIS: &[ApiRow] = &[
     row(ApiKey::Produce, produce::handle, IN_HANDLER).served_from(3).writes(),
     row(ApiKey::Fetch, fetch::handle, IN_HANDLER),
-    row(ApiKey::ListOffsets, topics::list_offsets::handle, rule!(topics::list_offsets)).served_from(1),
+    row(ApiKey::ListOffsets, topics::list_offsets::handle, rule!(topics::list_offsets))
+        .served_from(1)
+        .needs_leader(If(when::would_stay_on_follower)),
     row(ApiKey::Metadata, cluster::metadata::handle, rule!(metadata::metadata))
         .needs_leader(If(when::creates_topic))
         .needs_current_state(If(when::asks_for_topics))

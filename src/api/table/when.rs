@@ -5,6 +5,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, InitProducerIdRequest, Me
 use kafka_protocol::protocol::Decodable;
 
 use crate::api::resources::BROKER;
+use crate::api::view::PartitionRole;
 use crate::api::{Api, Frame};
 
 /// Returns whether an InitProducerId is of an idempotent producer, which asks any broker.
@@ -44,4 +45,11 @@ pub fn names_no_broker(_: &Api, version: i16, mut body: Bytes) -> bool {
 /// Returns whether there is an authorizer. Without one, every node refuses the ACL APIs itself.
 pub fn has_authorizer(api: &Api, _: i16, _: Bytes) -> bool {
     api.rules().policy.is_some()
+}
+
+/// Returns whether a refused ListOffsets could stall a consumer whose rack has brought it to this follower.
+pub(super) fn would_stay_on_follower(api: &Api, _: i16, _: Bytes) -> bool {
+    api.settings.rack_aware_reads
+        && matches!(api.cluster.standing(), PartitionRole::Follows(_))
+        && api.reading.state().returns.lists_offsets_on_follower()
 }

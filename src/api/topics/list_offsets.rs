@@ -10,6 +10,7 @@
 //! - Every occurrence of a repeated partition gets INVALID_REQUEST, as in Kafka. A timestamp search may read files.
 //! - A search in an evicted segment waits for its download, and gets KAFKA_STORAGE_ERROR if that fails. The request's
 //!   further searches that may need the store then get the same error at once.
+//! - With reads by rack, a follower forwards the ListOffsets of clients that would not ask the leader after a refusal.
 //! - OffsetForLeaderEpoch returns the end offset of an epoch (KIP-101, KIP-320). Consumers request it after a leader
 //!   change.
 

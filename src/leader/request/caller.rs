@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::software::Library;
 use crate::types::ConnectionId;
 
 /// Ends the stored name of a librdkafka client before version 2.
@@ -12,7 +13,8 @@ const BEFORE_2: &str = "-before-2";
 pub struct Caller {
     /// The connection. Connections are numbered in accept order.
     pub connection: ConnectionId,
-    /// `client_software_name` of ApiVersions v3+, empty if none was sent. Old librdkafka versions get a suffix.
+    /// `client_software_name` of ApiVersions v3+, empty if none was sent. A wrapper of librdkafka that does not
+    /// say so in its name gets a suffix, and so do old librdkafka versions.
     pub software: Arc<str>,
     /// `client_id` of the request header, empty if null.
     pub client_id: Arc<str>,
@@ -35,24 +37,29 @@ impl Caller {
         }
     }
 
-    /// Stores the software name of an ApiVersions request.
+    /// Stores the software name of an ApiVersions request. What only the version tells is added to the name, because a
+    /// follower passes only that on to the leader.
     pub(crate) fn set_software(&mut self, name: &str, version: &str) {
-        self.software = name.into();
-        let major = version.split('.').next().and_then(|major| major.parse::<u32>().ok());
-        if self.is_librdkafka() && major.is_none_or(|major| major < 2) {
-            self.software = format!("{name}{BEFORE_2}").into();
-        }
+        let library = Library::of(name, version);
+        let wrapped = if library == Library::of(name, "") { "" } else { "-librdkafka" };
+        let age = if library == Library::Librdkafka && library.version(version) < [2, 0, 0] { BEFORE_2 } else { "" };
+        self.software = format!("{name}{wrapped}{age}").into();
+    }
+
+    /// Returns the client's library.
+    pub(crate) fn library(&self) -> Library {
+        Library::of(&self.software, "")
     }
 
     /// Returns whether the client is librdkafka or one of its wrappers.
     pub(crate) fn is_librdkafka(&self) -> bool {
-        self.software.contains("rdkafka") || self.software.starts_with("confluent-kafka-")
+        self.library() == Library::Librdkafka
     }
 
     /// Returns whether the client can only repeat a commit whose result it does not know. Other clients, and librdkafka
     /// before version 2, let the application send an abort instead.
     pub(in crate::leader) fn repeats_unconfirmed_commits(&self) -> bool {
-        &*self.software == "apache-kafka-java" || self.is_librdkafka() && !self.software.ends_with(BEFORE_2)
+        self.library() == Library::Java || self.is_librdkafka() && !self.software.ends_with(BEFORE_2)
     }
 }
 
@@ -97,6 +104,9 @@ mod tests {
             ("apache-kafka-java", "2.8.2", true),
             ("librdkafka", "2.12.1", true),
             ("confluent-kafka-python", "2.16.1-rdkafka-2.16.1", true),
+            ("confluent-kafka-javascript", "1.2.0-librdkafka-2.8.0", true),
+            ("karafka", "v2.5.0-rdkafka-ruby-v0.21.0-librdkafka-v2.11.0", true),
+            ("karafka", "v2.0.0-rdkafka-ruby-v0.12.0-librdkafka-v1.9.0", false),
             ("librdkafka", "1.9.2", false),
             ("librdkafka", "unknown", false),
             // A follower that passes an old client's requests on.

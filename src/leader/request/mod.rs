@@ -8,6 +8,7 @@ mod caller;
 mod classes;
 pub(super) mod consumer_group;
 pub(crate) mod queues;
+pub(crate) mod software;
 pub(super) mod transactions;
 
 use std::collections::BTreeMap;

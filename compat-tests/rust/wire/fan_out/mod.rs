@@ -4,6 +4,7 @@
 //! set.
 
 mod followers;
+mod libraries;
 mod limit;
 mod moves;
 pub mod reader;

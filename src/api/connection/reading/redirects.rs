@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::api::Caller;
 use crate::leader::request::Client;
+use crate::leader::request::software::Library;
 use crate::read::sessions::{Named, Wanted};
 use crate::types::Offset;
 
@@ -149,7 +150,8 @@ impl Clients {
         let client = self.hasher.hash_one(Client::of(caller));
         let left = self.left.lock().remove(&client).filter(|(_, until)| now < *until);
         let left = left.map(|(redirects, _)| redirects).unwrap_or_default();
-        Redirects { client, sends_echoes: caller.is_librdkafka(), ..left }
+        let sends_echoes = matches!(caller.library(), Library::Librdkafka | Library::Unrecognised);
+        Redirects { client, sends_echoes, ..left }
     }
 
     /// Forgets what a consumer in another rack has left, because that one was sent to another follower.
