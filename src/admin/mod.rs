@@ -46,7 +46,7 @@ use std::sync::{Arc, OnceLock};
 
 use axum::Router;
 use axum::extract::Request;
-use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 #[cfg(test)]
 use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::Next;
@@ -112,7 +112,7 @@ pub(crate) async fn serve_secured(
     // Dropping the set ends its task.
     let mut sampler = tokio::task::JoinSet::new();
     sampler.spawn(page::lag::sample(state.clone(), lag.clone()));
-    let router = Router::new()
+    let router: Router = Router::new()
         .route("/v1/config/log_level", get(loggers::filter))
         .route("/v1/config/log_level/{module}", put(loggers::set))
         .route("/metrics", get(metrics::page))
@@ -150,7 +150,11 @@ pub(crate) async fn serve_secured(
         .layer(axum::middleware::from_fn_with_state(state.reload.is_redpanda_start(), deploy::hide_page))
         .layer(axum::middleware::from_fn(programs_only))
         .layer(axum::middleware::from_fn(limits::refuse_large))
-        .with_state(state)
+        .with_state(state);
+    // A router's own layers run after it has chosen the route. This way, routes and logins see the same path.
+    let router = Router::new()
+        .fallback_service(router)
+        .layer(axum::middleware::from_fn(drop_trailing_slash))
         .into_make_service_with_connect_info::<listener::Peer>();
     match security.tls {
         // axum provides the client's address for any listener that is wrapped by `tap_io`.
@@ -161,6 +165,19 @@ pub(crate) async fn serve_secured(
         }
         None => axum::serve(listener, router).with_graceful_shutdown(stop).await,
     }
+}
+
+/// Drops one slash at the end of the path, as Redpanda does.
+async fn drop_trailing_slash(mut request: Request, next: Next) -> Response {
+    if let Some(path) = request.uri().path().strip_suffix('/').filter(|path| !path.is_empty()) {
+        let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
+        let mut parts = request.uri().clone().into_parts();
+        parts.path_and_query = format!("{path}{query}").parse().ok();
+        if let Ok(uri) = Uri::from_parts(parts) {
+            *request.uri_mut() = uri;
+        }
+    }
+    next.run(request).await
 }
 
 /// Refuses state-changing requests from browsers, because any site that an operator visits could send them to this

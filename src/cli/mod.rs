@@ -13,6 +13,7 @@ pub mod health;
 mod hosts;
 pub mod http;
 mod link;
+mod lists;
 mod login;
 pub mod offline;
 mod output;

@@ -15,7 +15,9 @@ pub(super) async fn announce(log: Log) {
         tokio::time::sleep(POLL_EVERY).await;
     }
     let is_json = std::env::var("KATOMIC_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json"));
-    for line in LINES {
+    // Redpanda writes this one only for a new cluster. A wait for it should also end on a volume that is used again.
+    let initialized = format!("Initialized cluster_id to {}", log.cluster_id());
+    for line in [LINES[0], LINES[1], initialized.as_str()] {
         if tracing::enabled!(tracing::Level::INFO) {
             tracing::info!("{line}");
             continue;

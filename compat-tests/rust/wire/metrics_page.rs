@@ -26,6 +26,9 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 - Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
   proxy's 3xx responses cannot fire, because the proxy never redirects. The HTTP services have no `…_inflight_requests_…`
   or `…_queued_requests_…` gauges.
+- Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
+  compute from `vectorized_cluster_partition_high_watermark` and `vectorized_kafka_group_offset`, use
+  `sum by (group) (katomic_group_lag_records)`. [migration.md](migration.md#dashboards-and-alerts) has more.
 
 The help texts use the terms of the [glossary](architecture.md#glossary). A test generates this page:
 `GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.

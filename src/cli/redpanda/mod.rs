@@ -6,6 +6,7 @@
 //! | `redpanda --redpanda-cfg FILE`, the broker without rpk | becomes `start --config FILE` |
 //! | several words in one argument, such as `"--smp 1"` | split, as that image's entry point does |
 //! | `--set redpanda.NAME=VALUE`, `--set NAME VALUE` | passed on, and translated with the files (`properties`) |
+//! | quotes in a list of addresses, such as `--seeds="a:33145"` | removed, because rpk reads the list as CSV |
 //! | unknown flags, and settings of the other sections | ignored, with a warning |
 //!
 //! Only `start` is translated. `serve` accepts only its own flags.
@@ -34,6 +35,16 @@ pub struct Line {
 
 /// The sections of Redpanda's `--set` that do not configure the broker.
 const OTHER_SECTIONS: &[&str] = &["rpk.", "pandaproxy_client", "schema_registry_client", "audit_log_client."];
+
+/// The flags that rpk reads as CSV.
+const LISTS: &[&str] = &[
+    "--seeds",
+    "--kafka-addr",
+    "--advertise-kafka-addr",
+    "--pandaproxy-addr",
+    "--advertise-pandaproxy-addr",
+    "--schema-registry-addr",
+];
 
 /// The flag by which Redpanda's broker takes its file.
 const BROKER_CONFIG: &str = "--redpanda-cfg";
@@ -82,6 +93,7 @@ pub fn understood(typed: Vec<OsString>) -> Line {
 
 impl Line {
     fn add(&mut self, flag: &str, value: Option<String>) {
+        let value = if LISTS.contains(&flag) { value.map(super::lists::addresses) } else { value };
         self.words.push(value.map_or_else(|| flag.to_owned(), |value| format!("{flag}={value}")).into());
     }
 

@@ -205,3 +205,18 @@ fn command_lines_other_than_redpanda_start_are_not_rewritten() {
     let help = understood(["katomic", "start", "--help"].map(OsString::from).into());
     assert_eq!(help.words, ["katomic", "start", "--help"].map(OsString::from));
 }
+
+#[test]
+fn redpanda_start_reads_only_its_lists_of_addresses_as_csv() {
+    let last =
+        |line: &str| understood(["katomic", "redpanda start", line].map(OsString::from).into()).words.pop().unwrap();
+    for flag in LISTS {
+        for value in [r#"="a:1,b:2""#, r#" "a:1","b:2""#, r#"=a:1,"b:2""#] {
+            assert_eq!(last(&format!("{flag}{value}")), format!("{flag}=a:1,b:2").as_str());
+        }
+    }
+    assert_eq!(last(r#"-s "a:1""#), "--seeds=a:1");
+    assert_eq!(last(r#"--seeds="""#), "--seeds=");
+    assert_eq!(last(r#"--rack="a""#), r#"--rack="a""#);
+    assert!(run(&["start", r#"--seeds="a:1"#]).0.is_err());
+}

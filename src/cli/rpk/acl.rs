@@ -1,10 +1,12 @@
 //! `rpk security acl`, on `katomic acl`.
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::print::{Format, Reply, plain, sections, table};
 use super::{Flags, NOT_DELETED, confirm, list};
+use crate::cli::lists::Unquoted;
 use crate::cli::output::warn;
 use crate::cli::security::acl::{AclCommand, Selection, rows};
 use crate::cli::security::named;
@@ -26,7 +28,8 @@ pub(super) enum Command {
         #[command(flatten)]
         report: Report,
         /// All ACLs are those of kafka; the registry has none of its own.
-        #[arg(long, value_delimiter = ',', value_parser = ["kafka", "registry"], default_value = "kafka")]
+        #[arg(long, value_delimiter = ',', value_parser = Unquoted(PossibleValuesParser::new(["kafka", "registry"])),
+            default_value = "kafka")]
         subsystem: Vec<String>,
     },
     /// Deletes the ACLs that match the flags. It needs a principal or a resource.

@@ -1,5 +1,6 @@
 //! `rpk group`, on `katomic group`.
 
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
@@ -9,6 +10,7 @@ use super::{Flags, matching, sorted};
 use crate::cli::client::{Client, EARLIEST, offsets};
 use crate::cli::group::members::{Member, Members};
 use crate::cli::group::{self, share};
+use crate::cli::lists::Unquoted;
 use crate::cli::output::warn;
 
 const STATES: [&str; 7] =
@@ -22,7 +24,8 @@ pub(super) enum Command {
     #[command(alias = "ls")]
     List {
         /// Only groups in these states.
-        #[arg(long, short, value_delimiter = ',', value_parser = STATES, ignore_case = true)]
+        #[arg(long, short, value_delimiter = ',', value_parser = Unquoted(PossibleValuesParser::new(STATES)),
+            ignore_case = true)]
         states: Vec<String>,
         #[command(flatten)]
         format: Format,

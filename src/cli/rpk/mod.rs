@@ -32,6 +32,7 @@ use std::time::Duration;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
+use super::lists::list;
 use super::output::{Output, end, write_stderr};
 use super::yaml;
 use profile::Flags;
@@ -131,6 +132,14 @@ pub(super) fn run(words: Vec<OsString>) -> ExitCode {
         Ok(line) => line,
         Err(error) => return refuse(&error),
     };
+    let creates_file = matches!(
+        command,
+        Command::Redpanda(node_config::Command::Config(_) | node_config::Command::Mode { .. })
+            | Command::Profile(profiles::Command::Create { .. })
+    );
+    if !creates_file {
+        flags.warn_of_missing_files();
+    }
     let result = match command {
         Command::Redpanda(command) => node_config::run(&flags, command),
         Command::Cluster(command) => cluster::run(&flags, command),
@@ -263,25 +272,6 @@ fn matching(patterns: &[String], names: impl Iterator<Item = String>) -> Result<
     let whole = |pattern: &String| format!("^(?:{})$", if pattern == "*" { ".*" } else { pattern });
     let set = regex::RegexSet::new(patterns.iter().map(whole)).map_err(|error| error.to_string())?;
     Ok(names.filter(|name| set.is_match(name)).collect())
-}
-
-/// Splits the values of a flag into their items. Each is a line of CSV, so double quotes protect a comma.
-fn list(values: &[String]) -> Result<Vec<String>, String> {
-    let mut items = Vec::new();
-    for value in values {
-        if value.is_empty() || value.matches('"').count() % 2 == 1 {
-            return Err(format!("`{value}` is empty, or has a quote that is not closed"));
-        }
-        for line in csv::ReaderBuilder::new().has_headers(false).from_reader(value.as_bytes()).records() {
-            for item in &line.map_err(|error| format!("{value}: {error}"))? {
-                if item.contains('"') && !value.contains(&format!("\"{}\"", item.replace('"', "\"\""))) {
-                    return Err(format!("{value}: quotes go around a whole item, as in '\"User:O=a,CN=b\"'"));
-                }
-                items.push(item.to_owned());
-            }
-        }
-    }
-    Ok(items)
 }
 
 /// Asks a question, and fails with `otherwise` unless the answer is yes.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::print::Reply;
 use super::yaml::{self, place};
 use super::{Flags, assignments, brokers};
+use crate::cli::lists::unquoted;
 use crate::config::address::Address;
 
 const KAFKA_PORT: u16 = 9092;
@@ -59,7 +60,7 @@ pub(super) struct Bootstrap {
     #[arg(long = "self", value_name = "IP")]
     own: IpAddr,
     /// The addresses of the seed nodes.
-    #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT],…")]
+    #[arg(long, value_delimiter = ',', value_parser = unquoted(), value_name = "HOST[:PORT],…")]
     ips: Vec<String>,
     /// This node's id.
     #[arg(long)]

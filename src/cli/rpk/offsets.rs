@@ -12,6 +12,7 @@ use super::print::{Format, Reply, check, plain, table};
 use super::{NOT_DELETED, confirm, records, yaml};
 use crate::cli::client::{Client, EARLIEST, offsets, text, topic_name};
 use crate::cli::group::{self, Committed, ResetArgs, share};
+use crate::cli::lists::unquoted;
 use crate::cli::records::position::Position;
 use crate::config::file;
 
@@ -32,7 +33,7 @@ pub(super) struct Seek {
     #[arg(long, value_name = "FILE", group = "target")]
     to_file: Option<PathBuf>,
     /// Only in these topics [default: all in which the group has offsets]
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', value_parser = unquoted())]
     topics: Vec<String>,
     /// Allow topics in which the group has no offsets yet.
     #[arg(long)]

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::admin::{Admin, escaped};
 use super::print::{Format, Reply, check, table};
 use crate::cli::client::Client;
+use crate::cli::lists::unquoted;
 use crate::config::address::Address;
 
 const LEVELS: [&str; 4] = ["broker", "dir", "topic", "partition"];
@@ -44,7 +45,7 @@ pub(super) enum LogDirs {
         #[arg(long, short, default_value_t = -1, allow_negative_numbers = true)]
         broker: i32,
         /// Only these topics.
-        #[arg(long, value_delimiter = ',')]
+        #[arg(long, value_delimiter = ',', value_parser = unquoted())]
         topics: Vec<String>,
         /// Sum the sizes at this level.
         #[arg(long, default_value = "partition", value_parser = LEVELS, ignore_case = true)]

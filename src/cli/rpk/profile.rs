@@ -13,8 +13,9 @@ use serde_json::Value;
 use super::print::plain;
 use super::profiles::Selection;
 use super::{key_and_value, yaml};
+use crate::cli::lists;
 use crate::cli::login::{self, Login};
-use crate::cli::output::write_stderr;
+use crate::cli::output::{warn, write_stderr};
 use crate::config::address::Address;
 use crate::config::boolean;
 use crate::types::trees::CollectTree;
@@ -66,7 +67,7 @@ const OPTIONS: &[(&str, &str, &str)] = &[
 pub(super) struct Flags {
     /// The redpanda.yaml or rpk.yaml to read or edit [default: /etc/redpanda/redpanda.yaml]
     #[arg(long, global = true, value_name = "FILE")]
-    config: Option<PathBuf>,
+    config: Vec<PathBuf>,
     /// The profile to use [default: the current one]
     #[arg(long, global = true, env = "RPK_PROFILE", value_name = "NAME")]
     profile: Option<String>,
@@ -186,13 +187,25 @@ impl Flags {
         }
     }
 
+    /// Warns of each `--config` that names no file. rpk passes over those, also where a topic's setting was meant.
+    /// Applying such a setting could delete records that Redpanda kept.
+    pub fn warn_of_missing_files(&self) {
+        for path in self.config.iter().filter(|path| matches!(path.try_exists(), Ok(false))) {
+            let path = path.to_string_lossy();
+            let hint =
+                if path.contains('=') { "; a topic's setting needs `create -c` or `alter-config --set`" } else { "" };
+            warn(&format!("--config {path} is ignored, because there is no such file{hint}"));
+        }
+    }
+
     /// Returns the path of `redpanda.yaml`.
     pub fn file(&self) -> &Path {
-        self.config.as_deref().unwrap_or(Path::new(REDPANDA_YAML))
+        self.config.last().map_or(Path::new(REDPANDA_YAML), PathBuf::as_path)
     }
 
     pub fn profiles(&self) -> Selection<'_> {
-        Selection { file: self.config.as_deref(), name: self.profile.as_deref().filter(|name| !name.is_empty()) }
+        let file = self.config.last().map(PathBuf::as_path);
+        Selection { file, name: self.profile.as_deref().filter(|name| !name.is_empty()) }
     }
 
     /// Installs the login for the Kafka port, and returns its addresses, separated by commas.
@@ -220,10 +233,7 @@ impl Flags {
         if self.ignore_profile {
             return Ok((Value::Null, Value::Null));
         }
-        let file = Value::from(match (yaml::read(self.file())?, &self.config) {
-            (None, Some(path)) => return Err(format!("{}: no such file", path.display())),
-            (all, _) => all.unwrap_or_default(),
-        });
+        let file = Value::from(yaml::read(self.file())?.unwrap_or_default());
         let section = self.profiles().over(&file["rpk"])?;
         Ok((file, section))
     }
@@ -266,7 +276,8 @@ impl Flags {
             let set = variables.split_whitespace().chain([&*own]).filter_map(|name| std::env::var(name).ok());
             all.extend(set.map(|value| (*key, value)));
         }
-        all.extend([("brokers", self.brokers.join(",")), ("admin.hosts", self.api_urls.join(","))]);
+        let listed = [("brokers", &self.brokers), ("admin.hosts", &self.api_urls)];
+        all.extend(listed.map(|(key, values)| (key, lists::addresses(values.join(",")))));
         let flags = [
             ("user", &self.user),
             ("sasl.mechanism", &self.sasl_mechanism),

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::print::{Format, check, plain, table};
 use super::{confirm, key_and_value, list, yaml};
 use crate::cli::client::{Client, text};
+use crate::cli::lists::{Unquoted, unquoted};
 use crate::cli::security::quota::parse_quota;
 use crate::types::trees::CollectTree;
 
@@ -30,10 +31,11 @@ pub(super) enum Command {
         #[command(flatten)]
         names: Names,
         /// Quotas to set.
-        #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = parse_quota, required_unless_present = "delete")]
+        #[arg(long, value_name = "KEY=VALUE", value_delimiter = ',', value_parser = Unquoted(parse_quota),
+            required_unless_present = "delete")]
         add: Vec<(String, f64)>,
         /// Quotas to delete.
-        #[arg(long, value_name = "KEY", value_delimiter = ',')]
+        #[arg(long, value_name = "KEY", value_delimiter = ',', value_parser = unquoted())]
         delete: Vec<String>,
         /// Only validate the change.
         #[arg(long)]
@@ -44,7 +46,7 @@ pub(super) enum Command {
         #[command(flatten)]
         names: Names,
         /// Entity types to match with any name.
-        #[arg(long, value_name = "TYPE", value_delimiter = ',')]
+        #[arg(long, value_name = "TYPE", value_delimiter = ',', value_parser = unquoted())]
         any: Vec<String>,
         /// Leave out entities that also have a type that the flags do not name.
         #[arg(long)]
@@ -67,7 +69,7 @@ pub(super) struct Names {
     #[arg(long, value_name = "TYPE=NAME")]
     name: Vec<String>,
     /// The default for user or client-id.
-    #[arg(long, value_name = "TYPE", value_delimiter = ',')]
+    #[arg(long, value_name = "TYPE", value_delimiter = ',', value_parser = unquoted())]
     default: Vec<String>,
 }
 

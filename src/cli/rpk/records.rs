@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::admin::Admin;
 use super::{Flags, duration, pair};
 use crate::cli::client::{Client, topic_name};
+use crate::cli::lists::Unquoted;
 use crate::cli::output::warn;
 use crate::cli::records::decoding::{Decoder, Parts};
 use crate::cli::records::format::{Format, Seen};
@@ -103,7 +104,7 @@ pub(super) struct Consume {
     read_committed: bool,
     /// Decode keys and values with the schema registry, or only one of them. A record that fails goes to standard
     /// error.
-    #[arg(long, value_name = "key,value", value_parser = part, value_delimiter = ',', num_args = 0..=1,
+    #[arg(long, value_name = "key,value", value_parser = Unquoted(part), value_delimiter = ',', num_args = 0..=1,
         require_equals = true, default_missing_value = "key,value")]
     use_schema_registry: Vec<Part>,
     /// The context of the schemas' ids [default: the one in which the topic's subject has the id]

@@ -10,6 +10,7 @@ use super::group::coordinator;
 use super::print::{Format, check};
 use super::topic_views::select;
 use crate::cli::client::{Client, text, topic_name};
+use crate::cli::lists::unquoted;
 use crate::cli::output::warn;
 use crate::cli::txn::{list_request, stuck};
 
@@ -29,7 +30,7 @@ pub(super) enum Command {
     /// Shows the idempotent producers of partitions.
     DescribeProducers {
         /// The topics.
-        #[arg(long, short, value_delimiter = ',', required_unless_present = "all")]
+        #[arg(long, short, value_delimiter = ',', value_parser = unquoted(), required_unless_present = "all")]
         topics: Vec<String>,
         /// Only these partitions.
         #[arg(long, short, value_delimiter = ',', requires = "topics")]

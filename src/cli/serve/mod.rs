@@ -199,6 +199,16 @@ impl ServeArgs {
                 findings.warn(name, sources::REPEATED);
             }
         }
+        let own = [
+            ("seeds", &self.seeds[..]),
+            ("kafka_addr", &self.kafka_addr[..]),
+            ("advertise_kafka_addr", &self.advertise_kafka_addr[..]),
+        ];
+        for (name, values) in own.into_iter().chain(self.of_http().map(|(_, name, values)| (name, values))) {
+            if let Some(value) = values.iter().find(|value| value.contains('"')) {
+                findings.problems.push(ConfigError::bad(name, value, "addresses without stray quotes"));
+            }
+        }
         // Only as a flag does an empty value remove the file's seeds.
         let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
         let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));

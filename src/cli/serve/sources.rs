@@ -175,7 +175,14 @@ impl Files {
     fn read(args: &ServeArgs, findings: &mut Findings) -> Self {
         let (mut files, given) = (Self::default(), args.config_file());
         let mut yaml = args.is_start.then(|| PathBuf::from(REDPANDA_YAML));
+        // rpk passes over a missing file. Outside of development, that could start a node without its logins.
+        let is_optional =
+            args.is_start && args.mode.as_deref() == Some("dev-container") && !args.is_by_variable("mode");
         match given {
+            Some(path) if is_optional && matches!(path.try_exists(), Ok(false)) => {
+                findings.warn(&path.to_string_lossy(), "--config is ignored, because there is no such file");
+                yaml = Some(path);
+            }
             Some(path) if is_node_file(&path) => {
                 let missing =
                     |error: std::io::Error| ConfigError::File { path: path.clone(), reason: error.to_string() };

@@ -66,7 +66,8 @@ impl EventLog {
             (Some(Pending::Create(topics)), ProposalResult::Applied(_, Outcome::Topics(results))) => {
                 for ((topic, partitions), result) in topics.iter().zip(results) {
                     if result.is_ok() && self.topics.admits(now_ms) {
-                        tracing::info!(topic, partitions, "created a topic");
+                        // Tests that were written for Redpanda wait for the first two words.
+                        tracing::info!(topic, partitions, "Create topics: created a topic");
                     }
                 }
             }

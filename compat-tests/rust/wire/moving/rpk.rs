@@ -6,6 +6,7 @@ mod operations;
 mod records;
 mod registry;
 mod scripts;
+mod setups;
 
 use serde_json::{Value, json};
 
@@ -86,7 +87,6 @@ fn unsupported_rpk_commands_and_flags_fail_with_an_explanation() {
     rpk.fails("topic consume a --use-schema-registry=both", "expected key, value or key,value");
     rpk.fails("topic list -X colour=red", "-X colour is not supported");
     rpk.fails("topic list -X tls.insecure_skip_verify=true", "insecure_skip_verify is not supported");
-    rpk.fails("topic list --config absent.yaml", "no such file");
     rpk.fails("topic produce a -f '%v{re[a]}'", "is not supported");
     rpk.shows("--help", "Usage: rpk");
     rpk.shows("version", "Katomic");
