@@ -12,9 +12,7 @@ name: katomic-secure
 
 x-node: &node
   image: katomic
-  build:
-    context: ..
-    dockerfile: docker/Dockerfile
+  pull_policy: never
   restart: unless-stopped
   # A stop gives leadership away and writes a checkpoint, within 5 s.
   stop_grace_period: 20s
@@ -48,6 +46,10 @@ x-cluster: &cluster
 services:
   katomic-1:
     <<: *node
+    # Only this service builds the image, because parallel builds of one tag can fail with "already exists".
+    build:
+      context: ..
+      dockerfile: docker/Dockerfile
     environment:
       <<: *cluster
       KATOMIC_NODE_ID: "1"
