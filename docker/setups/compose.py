@@ -1,4 +1,4 @@
-"""Starts the services of a compose file in a runtime. It refuses any key that it does not implement."""
+"""Starts the services of a compose file with docker-compose. Without an engine, it implements the keys in KEYS."""
 
 import shlex
 import shutil
@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from containers import WITHIN_SECONDS, Container, Runtime, Spec, until
+from containers import WITHIN_SECONDS, Container, Docker, Runtime, Spec, until
+from harness import run
 
 KEYS = {"image", "entrypoint", "command", "environment", "networks", "ports", "volumes", "healthcheck", "depends_on"}
 
@@ -38,15 +39,29 @@ class Compose:
         self.services = yaml.safe_load((self.folder / "compose.yaml").read_text().replace("$$", "$"))["services"]
 
     def up(self) -> dict[str, Container]:
-        """Starts the services in the file's order. Returns when all are healthy, and all jobs have succeeded."""
+        """Returns the services in the file's order, when all are healthy and all jobs have succeeded."""
+        if isinstance(self.runtime, Docker):
+            self.start_in_engine(self.runtime)
+        else:
+            self.start_in_order()
+        for name in self.services:
+            self.settle(name)
+        return self.runtime.containers
+
+    def start_in_engine(self, docker: Docker) -> None:
+        try:
+            run("docker-compose", "up", "--detach", cwd=self.folder, seconds=3 * WITHIN_SECONDS)
+        finally:
+            # The report of a failure shows their logs.
+            found = {it.labels["com.docker.compose.service"]: it for it in docker.client.containers.list(all=True)}
+            docker.containers.update({name: found[name] for name in self.services if name in found})
+
+    def start_in_order(self) -> None:
         for name, service in self.services.items():
             needs = service.get("depends_on", [])
             for other in needs if isinstance(needs, dict) else []:
                 self.settle(other)
             self.runtime.create(spec_of(name, service, self.folder)).start()
-        for name in self.services:
-            self.settle(name)
-        return self.runtime.containers
 
     def settle(self, name: str) -> None:
         """Waits for a service's health check, or for the end of a job, which is a service without ports."""

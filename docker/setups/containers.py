@@ -9,7 +9,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 WITHIN_SECONDS = 60
 
@@ -59,13 +59,14 @@ class Runtime(ABC):
 
 
 class Docker(Runtime):
-    def __init__(self, image: str, work: Path) -> None:
-        super().__init__(image, work)
+    """The engine of ../engine.sh, which runs one set-up at a time."""
+
+    def __init__(self, work: Path) -> None:
+        super().__init__("katomic:redpanda", work)
+        socket = f"unix://{os.environ['TEST_ENGINE']}/docker.sock"
         # mypy would take `import docker` for this repository's folder.
-        self.client = importlib.import_module("docker").from_env()
-        self.prefix = f"katomic-setups-{os.getpid()}"
-        self.network = self.client.networks.create(self.prefix)
-        self.created: list[Any] = []
+        self.client = importlib.import_module("docker").DockerClient(socket)
+        self.network = self.client.networks.create(work.name).name
 
     def create(self, spec: Spec) -> Container:
         endpoint = self.client.api.create_endpoint_config(aliases=[spec.name, *spec.aliases])
@@ -76,22 +77,20 @@ class Docker(Runtime):
             user=spec.user,
             hostname=spec.name,
             environment=spec.environment,
-            network=self.prefix,
-            networking_config={self.prefix: endpoint},
+            network=self.network,
+            networking_config={self.network: endpoint},
             ports={f"{inner}/tcp": ("127.0.0.1", outer) for inner, outer in spec.ports.items()},
-            volumes=[volume if volume.startswith("/") else f"{self.prefix}-{volume}" for volume in spec.volumes],
+            volumes=spec.volumes,
         )
-        self.created.append(container)
         self.containers[spec.name] = container
         return container
 
     def close(self) -> None:
-        for container in self.created:
-            container.remove(force=True, v=True)
+        for container in self.client.containers.list(all=True):
+            container.remove(force=True)
         for volume in self.client.volumes.list():
-            if volume.name.startswith(f"{self.prefix}-"):
-                volume.remove()
-        self.network.remove()
+            volume.remove()
+        self.client.networks.prune()
 
 
 def until(what: str, is_so: Callable[[], object], *running: Container) -> None:

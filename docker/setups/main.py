@@ -11,17 +11,17 @@ from pathlib import Path
 from containers import Docker, Runtime
 from modules import PROGRAMS
 from processes import Processes
-from setups import SETUPS
+from setups import ENGINE_ONLY, SETUPS
 
 # When the first process of these namespaces ends, so do all others, with their mounts and interfaces.
 ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 AT_ONCE = 3
 
 
-def run_here(name: str, directory: Path, image: str | None) -> int:
+def run_here(name: str, directory: Path, in_engine: bool) -> int:
     work = directory / name
     work.mkdir()
-    runtime: Runtime = Docker(image, work) if image else Processes(directory / "image", work)
+    runtime: Runtime = Docker(work) if in_engine else Processes(directory / "image", work)
     try:
         SETUPS[name](runtime)
         return 0
@@ -34,9 +34,9 @@ def run_here(name: str, directory: Path, image: str | None) -> int:
         runtime.close()
 
 
-def run_apart(name: str, directory: Path, image: str | None) -> bool:
+def run_apart(name: str, directory: Path, in_engine: bool) -> bool:
     command = [sys.executable, "-B", __file__, "--dir", str(directory), "--here", name]
-    command = [*command, "--image", image] if image else [*ISOLATED, *command]
+    command = [*command, "--engine"] if in_engine else [*ISOLATED, *command]
     began = time.monotonic()
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     passed = done.returncode == 0
@@ -48,22 +48,27 @@ def run_apart(name: str, directory: Path, image: str | None) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="run.sh", description=__doc__)
     parser.add_argument("--dir", type=Path, required=True, help="a scratch directory with the files in image/")
-    parser.add_argument("--image", help="use the Docker engine, with this image")
+    parser.add_argument("--engine", action="store_true", help="use the engine of ../engine.sh")
+    parser.add_argument("--install", action="store_true", help="only build the set-ups' programs")
     parser.add_argument("--here", action="store_true", help="run one set-up in this process")
     parser.add_argument("names", nargs="*", metavar="SETUP")
     args = parser.parse_args()
     if unknown := set(args.names) - set(SETUPS):
         parser.error(f"no set-up is called {', '.join(unknown)}; there are {', '.join(SETUPS)}")
     if args.here:
-        return run_here(args.names[0], args.dir, args.image)
-    names = dict.fromkeys(args.names or SETUPS)
-    # The namespaces reach no package registry.
-    for name in names.keys() & PROGRAMS:
-        PROGRAMS[name]()
+        return run_here(args.names[0], args.dir, args.engine)
+    left_out = set() if args.engine else ENGINE_ONLY
+    if refused := left_out.intersection(args.names):
+        parser.error(f"{', '.join(refused)} needs --engine")
+    names = dict.fromkeys(name for name in args.names or SETUPS if name not in left_out)
+    if args.install:
+        for name in names.keys() & PROGRAMS:
+            PROGRAMS[name]()
+        return 0
     # In an engine, the set-ups publish the same ports.
-    with ThreadPoolExecutor(1 if args.image else AT_ONCE) as pool:
-        results = list(pool.map(lambda name: run_apart(name, args.dir, args.image), names))
-    how = "in a Docker engine" if args.image else "as processes in namespaces: no Docker engine answers"
+    with ThreadPoolExecutor(1 if args.engine else AT_ONCE) as pool:
+        results = list(pool.map(lambda name: run_apart(name, args.dir, args.engine), names))
+    how = "in a Docker engine" if args.engine else "as processes in namespaces"
     print(f"setups: {sum(results)} passed, {results.count(False)} failed ({how})")
     return 0 if all(results) else 1
 

@@ -1,7 +1,8 @@
-"""Runs Redpanda's modules of Testcontainers, and the container of Quarkus, from their published packages.
+"""Runs Redpanda's modules of Testcontainers, and the Dev Services of Quarkus, from their published packages.
 
 Each program in modules/ takes the image and the names of options. It prints `started`, the container's id, and the
 addresses of Kafka, the proxy, the registry and the admin port. It stops the container when its input ends.
+modules/quarkus is an ordinary application with a test instead.
 """
 
 import contextlib
@@ -39,12 +40,21 @@ def node() -> list[str]:
     return ["env", f"NODE_PATH={packages}/node_modules", "node", str(FOLDER / "node/main.js")]
 
 
+def maven() -> list[str]:
+    def install(to: Path) -> None:
+        run("mvn", "-q", "-B", "test", "-DskipTests", cwd=shutil.copytree(FOLDER / "quarkus", to))
+
+    inputs = "".join(file.read_text() for file in sorted((FOLDER / "quarkus").rglob("*.*")))
+    return ["mvn", "-B", "--offline", "-f", str(tools.cached("setups-quarkus", inputs, install)), "test"]
+
+
 # Each builds a set-up's program, and returns its command.
 PROGRAMS: dict[str, Callable[[], list[str]]] = {
     "testcontainers-go": go,
     "testcontainers-java": java,
     "testcontainers-node": node,
     "quarkus": java,
+    "quarkus-application": maven,
 }
 
 
@@ -76,9 +86,10 @@ def status(url: str, *flags: str) -> int:
 def use_engine(runtime: Runtime) -> None:
     # These would start containers of other images.
     os.environ.update(TESTCONTAINERS_RYUK_DISABLED="true", TESTCONTAINERS_CHECKS_DISABLE="true")
+    # So would the Java module to find the engine's host, if this machine is itself a container.
+    os.environ.update(TESTCONTAINERS_HOST_OVERRIDE="127.0.0.1", TESTCONTAINERS_CONNECTION_MODE="docker_host")
     if isinstance(runtime, Processes):
         os.environ.update(DOCKER_HOST=engine.serve(runtime), DOCKER_CONFIG=str(runtime.work))
-        os.environ.update(TESTCONTAINERS_HOST_OVERRIDE="127.0.0.1", TESTCONTAINERS_CONNECTION_MODE="docker_host")
 
 
 @contextlib.contextmanager
@@ -147,6 +158,12 @@ def quarkus(runtime: Runtime) -> None:
     with started(runtime, java(), "quarkus") as broker:
         commits_a_transaction(broker.kafka.removeprefix("OUTSIDE://"))
         assert TOPIC in from_outside(f"{broker.proxy}/topics")
+
+
+def quarkus_application(runtime: Runtime) -> None:
+    use_engine(runtime)
+    output = run(*maven(), seconds=5 * WITHIN_SECONDS)
+    assert "Tests run: 1, Failures: 0, Errors: 0, Skipped: 0" in output, output
 
 
 def testcontainers_python(runtime: Runtime) -> None:

@@ -18,7 +18,14 @@ from checks import (
 from compose import Compose
 from containers import WITHIN_SECONDS, Runtime, Spec, copy, shell, until
 from helm import helm, helm_mistakes, helm_sasl
-from modules import quarkus, testcontainers_go, testcontainers_java, testcontainers_node, testcontainers_python
+from modules import (
+    quarkus,
+    quarkus_application,
+    testcontainers_go,
+    testcontainers_java,
+    testcontainers_node,
+    testcontainers_python,
+)
 
 HERE = Path(__file__).parent
 
@@ -136,10 +143,12 @@ def testcontainers_dotnet(runtime: Runtime) -> None:
     assert from_outside("http://localhost:8081/subjects") == []
 
 
+ENGINE_ONLY = {"quarkus-application"}
 # The slowest come first.
 SETUPS: dict[str, Callable[[Runtime], None]] = {
     setup.__name__.replace("_", "-"): setup
     for setup in (
+        quarkus_application,
         helm,
         helm_sasl,
         testcontainers_java,

@@ -25,12 +25,6 @@ PROFILES = "release", "fast"
 STATIC = [
     stage("archives", f"scripts/release.sh {platform.machine()}", marks=FULL, profile=PROFILES),
     stage("archives-arm64", "scripts/release.sh", marks=[*FULL, mark.needs("arm64")], profile=PROFILES),
-    stage(
-        "images",
-        "docker/images.sh",
-        marks=[*FULL, mark.needs("root", "buildah", "debootstrap", "jq")],
-        profile=PROFILES,
-    ),
 ]
 
 

@@ -13,8 +13,9 @@ PARTITIONS, MANY = (
 )
 SOAK, JOIN = "scripts/soak.sh --seconds {seconds} --kill-every {every}", "scripts/join.sh {flags}"
 SMALL_JOIN = "--gib 1 --seconds 3 --rate 5000 -- --set log.segment.bytes=8388608"
+SETUPS = mark.needs("root", "ip", "openssl", "go", "java", "node")
 LINES = [
-    stage("setups", "docker/setups/run.sh", marks=[mark.extended, mark.needs("ip", "openssl", "go", "java", "node")]),
+    stage("setups", "docker/setups/run.sh", marks=[mark.extended, SETUPS]),
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
     stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),
@@ -28,7 +29,6 @@ LINES = [
     stage("grafana", "grafana/test.sh", marks=[FULL, mark.needs("prometheus", "node")]),
     stage("operators-day", "scripts/operators_day.sh", marks=[FULL, mark.needs("prometheus")]),
     stage("status-page", "scripts/status_page.sh", marks=[FULL, mark.needs("chromium")]),
-    stage("containers", "docker/test.sh", marks=[FULL, RELEASE, AS_ROOT, mark.needs("docker", "kcat")]),
     stage("partitions", PARTITIONS, marks=MEASURED, **MANY),
     stage("partitions-three-nodes", f"{PARTITIONS} --nodes 3", marks=MEASURED, **MANY),
     stage("lost-leaders", "scripts/failover.sh --kills {n} --transfers {n}", marks=[FULL, mark.alone], n=(20, 2)),
@@ -40,6 +40,16 @@ LINES = [
 @mark.parametrize("line", LINES)
 def test_script(line, binary, size):
     shell(line.format(**vars(size)), KATOMIC_BIN=binary)
+
+
+@mark.stage("containers", profile=("release", "fast"), setups="")
+@mark.full
+@mark.build
+@mark.needs("docker", "debootstrap", "kcat", *SETUPS.args)
+@mark.parametrize("line", ["docker/test.sh", "docker/setups/run.sh --engine {setups}"], ids=["images", "setups"])
+def test_in_a_docker_engine(line, size):
+    """It runs among the builds, because it links the static binary unless KATOMIC_STATIC names one."""
+    shell(line.format(**vars(size)), STATIC_PROFILE=size.profile)
 
 
 @mark.stage("bench-quick", flags=("", "--only floor,atomic,recovery"))

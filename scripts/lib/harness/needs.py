@@ -26,7 +26,7 @@ SPECIAL = {
     "postgresql": ("ls /usr/lib/postgresql/*/bin/initdb", "apt-get install postgresql"),
     "librdkafka": ("cc -E - <<<'#include <librdkafka/rdkafka.h>'", "apt-get install librdkafka-dev"),
     "rapidjson": ("c++ -E -x c++ - <<<'#include <rapidjson/document.h>'", "apt-get install g++ rapidjson-dev"),
-    "docker": ("type docker-compose && (type dockerd || docker info)", "a Docker engine, and docker-compose"),
+    "docker": ("type dockerd docker docker-compose", "apt-get install docker.io docker-compose"),
     "arm64": (
         'type aarch64-linux-gnu-gcc qemu-aarch64 && ls "$(rustc --print sysroot)"/lib/rustlib/aarch64-*-gnu',
         "apt-get install gcc-aarch64-linux-gnu qemu-user; rustup target add aarch64-unknown-linux-gnu",
