@@ -10,6 +10,7 @@ use kafka_protocol::protocol::StrBytes;
 use super::catalog::{Role, role};
 use super::{metrics, spans};
 use crate::leader::request::Caller;
+use crate::leader::request::software::Library;
 use crate::types::Refusal;
 
 /// The name that the Java client and its descendants send as `client_software_name`.
@@ -241,7 +242,7 @@ fn lost(api: ApiKey, version: i16, caller: &Caller) -> E {
         // Only EndTxn reports a lost transaction. In other APIs some clients recover from those codes and commit.
         return E::InvalidTxnState;
     }
-    let java = *caller.software == *JAVA;
+    let java = caller.library() == Library::Java;
     if caller.client_id.contains("-StreamThread-") {
         fenced(api, version)
     } else if version >= 5 || (version == 4 && java) {

@@ -125,7 +125,7 @@ async fn free_stranded_readers(api: &Api, term: Term, lost: &mut BTreeMap<u64, I
     lost.retain(|node, _| followers.contains_key(node));
     let is_lost = |node: &u64| lost.entry(*node).or_insert_with(Instant::now).elapsed() >= LOST_AFTER;
     let Some(node) = followers.into_keys().find(is_lost) else { return };
-    tracing::info!(node, "a follower is lost, and readers with franz-go before 1.22.4 need a new epoch to leave it");
+    tracing::info!(node, "a follower is lost, and some of its readers may need a new epoch to leave it");
     lost.clear();
     if let Err(error) = api.log.raise_term(Term(term.0 + 1)).await {
         tracing::warn!(%error, "the leader epoch is not raised yet");

@@ -34,11 +34,12 @@ use uuid::Uuid;
 
 use super::connection::gaps::{BatchId, Gaps};
 use super::context::TopicRef;
-use super::errors::{self, JAVA};
+use super::errors;
 use super::metrics::TopicMetrics;
 use super::view::{View, id};
 use super::{Api, Call, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
+use crate::leader::request::software::Library;
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::acl::Operation::Write;
 use crate::types::acl::ResourceType;
@@ -425,7 +426,8 @@ fn needs_offsets(client_id: &str) -> bool {
 /// Returns the base offset that means "not assigned yet". The listed clients understand −1. The others add each
 /// record's index to it and would report plausible but wrong offsets, so they get minus the record count.
 fn staged_base_offset(software: &str, record_count: i32) -> i64 {
-    let takes_minus_one = matches!(software, JAVA | "kgo" | "kafka-python" | "kafkajs");
+    let takes_minus_one =
+        matches!(Library::of(software, ""), Library::Java | Library::FranzGo | Library::KafkaPython | Library::KafkaJs);
     if takes_minus_one { -1 } else { -i64::from(record_count.max(1)) }
 }
 

@@ -19,6 +19,7 @@ use crate::config::limits;
 use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::Caller;
+use crate::leader::request::software::Library;
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
 
@@ -121,7 +122,7 @@ impl Placement {
 
 /// Returns whether this client reports a lost transaction as an abortable error, so that it can be repeated.
 fn repeats_lost_transactions(caller: &Caller) -> bool {
-    caller.is_librdkafka() || matches!(&*caller.software, "apache-kafka-java" | "kgo" | "sarama")
+    matches!(caller.library(), Library::Librdkafka | Library::Java | Library::FranzGo | Library::Sarama)
 }
 
 /// Returns whether a framework that cannot repeat a transaction has generated this id.

@@ -12,6 +12,7 @@ use super::aborts::AbortCause;
 use super::placement::Mode;
 use super::stages::StageHandler;
 use crate::leader::EventContext;
+use crate::leader::request::software::Library;
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
@@ -53,7 +54,7 @@ impl Transactions {
         // A leader without this level would not fence.
         machine.feature_level() >= FeatureLevel::ATOMIC
             && self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
-            && (caller.is_librdkafka() || &*caller.software == "apache-kafka-java")
+            && matches!(caller.library(), Library::Librdkafka | Library::Java)
     }
 
     /// Returns whether an in-memory TV1 transaction of this id needs no begin marker.
