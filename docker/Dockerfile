@@ -9,6 +9,10 @@
 #
 # Each platform compiles for itself: give buildx a builder of either kind, since emulation takes hours.
 
+# Where the files come from: the stage below, or an image that has them in /image.
+# The default stands at FROM, because buildah 1.28 skips a stage that only the default of an ARG names.
+ARG FILES
+
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -16,9 +20,11 @@ RUN docker/image.sh /image
 # The authorities that an S3 server's certificate is checked against.
 RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /image/etc/ssl/certs/ca-certificates.crt
 
+FROM ${FILES:-build} AS files
+
 FROM debian:bookworm-slim AS redpanda
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl && rm -rf /var/lib/apt/lists/*
-COPY --from=build /image/usr/bin/katomic /usr/bin/katomic
+COPY --from=files /image/usr/bin/katomic /usr/bin/katomic
 RUN --mount=source=docker/redpanda,target=/source /source/install.sh /
 # No KATOMIC_ variable is set, because it would override a mounted redpanda.yaml.
 USER 101:101
@@ -28,7 +34,7 @@ ENTRYPOINT ["/entrypoint.sh"]
 CMD ["redpanda", "start"]
 
 FROM scratch
-COPY --from=build /image/ /
+COPY --from=files /image/ /
 # The user of Redpanda's image, so that a set-up's mounts keep their owner. Katomic cannot read Redpanda's data.
 USER 101:101
 # Topics are created on first use, and fsync is on. By default the node advertises 127.0.0.1, where the ports are published.
