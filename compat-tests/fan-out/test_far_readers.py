@@ -8,6 +8,7 @@ import time
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from fan_readers import Readers, begin
 from fan_topics import RECORD_BYTES, Topic
+from fan_wire import slowly_read_sizes
 from harness import say
 from harness.measuring import paired, show
 from pytest import mark, param
@@ -101,6 +102,17 @@ def test_a_far_consumers_responses_arrive_before_its_timeout(network, site):
     await_each(readers, "to read 1 MB", lambda it: assert_undisturbed(readers) or it.totals()[0] * RECORD_BYTES > 1e6)
     await_progress(readers, 14)
     assert_undisturbed(readers)
+
+
+@far_readers
+@mark.long
+def test_a_receiver_that_reads_slowly_gets_its_responses_within_franz_gos_timeout(network):
+    cluster, rate = start(network.cluster(1)), 800_000
+    topic = Topic(cluster, "backlog", 1).fill(40)
+    with network.host().entered():
+        sizes = slowly_read_sizes(cluster.leader(), topic.name, 4, rate)
+    say(f"the responses had {sizes} bytes")
+    assert all(rate < it < 15 * rate for it in sizes[1:])
 
 
 @mark.stage("bench-far", rounds=(5, 3))
