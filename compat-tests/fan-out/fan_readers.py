@@ -24,14 +24,12 @@ MOVABLE, OLD = ("java", "librdkafka", "franz-go"), "old-franz-go"
 @functools.cache
 def programs() -> dict[str, list[object]]:
     """The old franz-go is the same program, with the versions of the client suite."""
-    old, pins = tools.CACHE / "go" / "fan-out-old", COMPAT / "go/franz-go/go.mod"
-    run("go", "build", "-mod=readonly", "-buildvcs=false", "-modfile", pins, "-o", old, cwd=HERE / "go")
     path = tools.class_path(COMPAT / "java/kafka-clients", HERE / "FanReader.java", profile="4.4")
     return {
         "java": [*tools.JVM, "-cp", path, "FanReader"],
         "librdkafka": [sys.executable, HERE / "librdkafka_reader.py"],
         "franz-go": [tools.go(HERE / "go")],
-        OLD: [old],
+        OLD: [tools.go(HERE / "go", pins=COMPAT / "go/franz-go")],
     }
 
 

@@ -4,17 +4,21 @@ import collections
 import json
 import random
 import statistics
+import subprocess
 import time
 
-from brokers import create_topics
+from brokers import Katomic, create_topics
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.cimpl import NewTopic
 from harness import COMPAT, Cluster, say, tools
+from harness.kafka import Kafka
 from harness.plugin import stage
 from pytest import mark
 from records import PARTITIONS, client_config, compare, read_all
 
 HERE = COMPAT / "standby"
+# The modules that require franz-go 1.22.3 and 1.22.5.
+OLD_FRANZ_GO, NEW_FRANZ_GO = COMPAT / "go/franz-go", COMPAT / "fan-out/go"
 
 
 def java(version):
@@ -26,7 +30,7 @@ COMMANDS = {
     "java-4": lambda: java("4.4"),
     "java-3": lambda: java("3.7"),
     "librdkafka": lambda: [tools.python(), HERE / "steady.py"],
-    "franz-go": lambda: [tools.go(COMPAT / "go/franz-go", "./steady")],
+    "franz-go": lambda: [tools.go(OLD_FRANZ_GO, "./steady", NEW_FRANZ_GO)],
 }
 STAGES = [
     stage("standby", COMMANDS, marks=[mark.extended], kills=(10, 2)),
@@ -118,3 +122,27 @@ def test_a_kill_of_the_leader_aborts_no_transaction(clients, case, size):
     # Logged transactions would pass without a standby.
     assert all(2 * in_memory[name] >= size.kills for name in commands), in_memory
     assert 2 * recovered >= size.kills
+
+
+@mark.stage("franz-go-dials")
+@mark.full
+@mark.needs("java", "go")
+@mark.parametrize("kind", [Katomic, Kafka])
+def test_franz_go_before_1_22_5_can_give_up_a_commit_after_dialling_a_dead_node(kind, case):
+    programs = {"old": tools.go(OLD_FRANZ_GO, "./crowd"), "new": tools.go(OLD_FRANZ_GO, "./crowd", NEW_FRANZ_GO)}
+    broker, count = kind(case, 3, [], relayed=False), 480
+    broker.start()
+    create_topics(case, broker.bootstrap, [NewTopic("crowd", 1)])
+    old, new = (
+        case.spawn(name, [program, broker.bootstrap, "crowd", name, count], stdin=subprocess.PIPE)
+        for name, program in programs.items()
+    )
+    case.wait("the transactions to open", lambda: all(it.check_running() or it.lines("open") for it in (old, new)))
+    broker.stop_leader(planned=False)
+    for it in old, new:
+        it.child.stdin.close()
+    assert [it.child.wait(120) for it in (old, new)] == [0, 0]
+    gave_up = len(old.lines("unable to dial"))
+    say(f"of {count} commits, 1.22.3 gave up {gave_up}, and 1.22.5 {len(new.lines('failed'))}")
+    assert 0 < gave_up == count - len(old.lines("committed"))
+    assert len(new.lines("committed")) == count

@@ -57,9 +57,11 @@ def kafkajs() -> list[str]:
 
 
 @functools.cache
-def go(module: Path, package: str = ".") -> Path:
-    program = CACHE / "go" / f"{module.relative_to(ROOT)}/{package}".replace("/", "-")
-    run("go", "build", "-mod=readonly", "-buildvcs=false", "-o", program, package, cwd=module)
+def go(module: Path, package: str = ".", pins: Path | None = None) -> Path:
+    """`pins` names another module, whose versions of the dependencies are used."""
+    name = f"{module.relative_to(ROOT)}/{package}{f'@{pins.relative_to(ROOT)}' if pins else ''}"
+    program, versions = CACHE / "go" / name.replace("/", "-"), ["-modfile", pins / "go.mod"] if pins else []
+    run("go", "build", "-mod=readonly", "-buildvcs=false", *versions, "-o", program, package, cwd=module)
     return program
 
 

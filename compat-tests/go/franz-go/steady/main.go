@@ -45,7 +45,6 @@ func main() {
 		kgo.TransactionalID(os.Args[2]),
 		kgo.DefaultProduceTopic(os.Args[2]),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.AlwaysRetryEOF(),
 	)
 	check(err)
 	for number := 0; !exists(os.Args[3]); {
