@@ -94,8 +94,8 @@ impl Turns {
             }
             if progress.turn_bytes > 0 {
                 (reads, bytes) = (reads + 1, bytes + progress.last_read_bytes);
-                // With the read itself, a partition is never further ahead than it has come.
-                let earned = progress.taken_bytes.saturating_sub(progress.last_read_bytes as u64);
+                // Half leaves room for the read itself and for partly used blocks, within twice what was taken.
+                let earned = progress.taken_bytes / 2;
                 chosen.push((of, earned.min(AHEAD_BLOCKS.div_ceil(turns) * room.block)));
             }
         }
@@ -164,9 +164,9 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_reads_ahead_what_it_has_taken_up_to_four_blocks() {
+    fn a_partition_reads_ahead_half_of_what_it_has_taken_up_to_four_blocks() {
         let (turns, now) = (&mut Turns::default(), Instant::now());
-        for ahead in [0, 0, 7, 14, 16, 16, 16, 16] {
+        for ahead in [0, 3, 7, 10, 14, 16, 16] {
             assert_eq!(choose(turns, 9_000, &[(0, NotStarted)], now), [(0, ahead)]);
             assert_eq!(choose(turns, 9_000, &[(0, Taken(7))], now), []);
         }

@@ -188,8 +188,8 @@ async fn a_cold_reader_downloads_at_most_twice_what_it_reads_and_a_block_for_eac
             }
             assert!(read_bytes > before, "no partition advances: {positions:?}");
             positions.retain(|(_, from)| *from < EVICTED);
-            // A partition's first batch may span two blocks, which the first round of responses makes up for.
-            let allowed = 2 * read_bytes.max(PARTITIONS as u64 * BODY_BYTES as u64) / BLOCK_BYTES + PARTITIONS as u64;
+            // A partition's first batch may span two blocks, so the bound holds from a block for each partition on.
+            let allowed = 2 * read_bytes.max(PARTITIONS as u64 * BLOCK_BYTES) / BLOCK_BYTES + PARTITIONS as u64;
             assert!(downloads.hits() <= allowed, "{cache_blocks}: {} blocks for {read_bytes} bytes", downloads.hits());
         }
         rig.stop().await;
