@@ -77,7 +77,7 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
 
 /// Returns the part of a report that is about the store.
 pub(super) fn store_status(report: &StoreReport) -> Value {
-    let StoreReport { backup, blocked, missing, missing_records, reads: _ } = report;
+    let StoreReport { backup, blocked, missing, missing_records, .. } = report;
     json!({ "backup": backup, "blocked": blocked, "missing": missing, "missing_records": missing_records })
 }
 

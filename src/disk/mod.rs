@@ -21,11 +21,13 @@ mod priority;
 pub mod real;
 #[cfg(target_os = "linux")]
 mod removal;
+mod watched;
 
 pub(crate) use directory::create_synced;
 pub use faulty::FaultyDisk;
 pub use priority::run_first;
 pub use real::{DirLock, RealDisk, lock_dir, raise_open_files};
+pub(crate) use watched::OpenCalls;
 
 /// Alignment of a direct write's position and length. It is the largest logical block size of common drives.
 pub const BLOCK_BYTES: u64 = 4 << 10;

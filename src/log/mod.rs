@@ -38,6 +38,7 @@ mod cluster_clock;
 pub mod entry;
 mod error;
 pub mod fatal;
+pub(crate) mod fitness;
 mod handle;
 mod letters;
 pub mod metrics;
@@ -176,7 +177,7 @@ impl Log {
         let entry = entry::Node { directory: identity.directory, ..entry };
         let (fatal, meters, sole) = (Fatal::default(), Arc::<LogMetrics>::default(), Default::default());
         let archive = archive::ArchiveRuntime::open(&options.archive, &options.data_dir, &identity, &disk, &segments)?;
-        let (wal, recovered) = start::wal(disk, &options, &identity)?;
+        let (wal, recovered) = start::wal(segments.disk_calls().watch(disk), &options, &identity)?;
         segments.refer_to_log(start::locate_in(&wal, options.log_file_bytes_max));
         let store = LogStore::new(wal, &recovered, options.tail_cache_bytes_max, sole, fatal.clone(), meters.clone())?;
         let received = checkpoint.as_ref().is_some_and(|checkpoint| checkpoint.received);
@@ -194,6 +195,7 @@ impl Log {
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity, entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
+        peers.share_fitness(sequencer.fitness.clone());
         peers.secure(options.transport.tls);
         peers.super_users.get_or_init(|| options.transport.super_users);
         peers.elections().set_timing(options.raft_timing);
@@ -282,16 +284,16 @@ impl Log {
         let metrics = metrics.borrow_watched();
         let peers = &self.node.peers;
         let members = cluster::overview::members(&metrics, &peers.progress(&metrics), peers.book(), &self.node.me);
+        let (leader, term) = peers.fitness().newest_leader(metrics.current_leader, metrics.current_term);
         LogStatus {
             node_id: self.node.me.node_id,
-            term: Term(metrics.current_term),
+            term: Term(term),
             // A leader without a quorum is not reported, because the other nodes may have elected a new one.
-            leader: metrics
-                .current_leader
+            leader: leader
                 .filter(|id| *id != self.node.me.node_id || !self.node.sequencer.is_alone())
                 .filter(|_| !self.node.peers.is_removed()),
-            leader_gone: metrics.current_leader != Some(self.node.me.node_id) && peers.is_leader_gone(),
-            serving: self.node.sequencer.serving() == Some(Term(metrics.current_term)),
+            leader_gone: leader != Some(self.node.me.node_id) && peers.is_leader_gone(),
+            serving: self.node.sequencer.serving() == Some(Term(term)),
             committed: metrics.local_committed.map(|id| LogIndex(id.index())),
             applied,
             caught_up: self.is_caught_up(),

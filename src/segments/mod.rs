@@ -43,7 +43,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 
 use crate::config::limits::FREE_BYTES_MIN;
-use crate::disk::Disk;
+use crate::disk::{Disk, OpenCalls};
 use crate::types::settings::TopicSettings;
 use crate::types::{LogIndex, PartitionFacts, Term, TopicId, TopicPartition};
 pub(crate) use archive::{Active, LocalLimits, Sealed, Upload};
@@ -121,11 +121,13 @@ impl Segments {
     /// If files cannot be read or contradict the manifest.
     pub fn open(disk: Arc<dyn Disk>, options: SegmentOptions) -> Result<(Self, Option<Checkpoint>), SegmentError> {
         let SegmentOptions { dir, unwritten_bytes_max, tail_bytes_max, open_files_max, free_bytes_min } = options;
-        let files = Files::new(disk, dir.clone(), open_files_max);
+        let disk_calls = Arc::<OpenCalls>::default();
+        let files = Files::new(disk_calls.watch(disk), dir.clone(), open_files_max);
         let recovered = recovery::recover(&files)?;
         let applied = recovered.checkpoint.as_ref().and_then(|checkpoint| checkpoint.applied);
         let shared = Arc::new(Shared {
             files,
+            disk_calls,
             table: RwLock::new(recovered.partitions.iter().map(|(id, of)| (*id, of.clone())).collect()),
             changes: Default::default(),
             pins: Pins::new(applied.map(|(index, _)| index)),
@@ -307,6 +309,11 @@ impl Segments {
     /// that was set aside for the copy.
     pub(crate) fn has_room_to_end_stage(&self) -> bool {
         self.shared.queue.has_room_to_end_stage()
+    }
+
+    /// Returns the open calls to the disk. The log counts its own there too.
+    pub(crate) fn disk_calls(&self) -> &Arc<OpenCalls> {
+        &self.shared.disk_calls
     }
 
     pub(crate) fn changes(&self) -> &Changes {

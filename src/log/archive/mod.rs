@@ -100,7 +100,7 @@ impl Archiver {
 
     /// Has the leader apply a change, whichever node that is.
     async fn ask_leader(&self, change: Change) -> Result<(), ArchiveError> {
-        let leader = self.raft.metrics().borrow_watched().current_leader;
+        let leader = self.peers.leader(&self.raft.metrics().borrow_watched());
         users::change_at(leader, &self.sequencer, &self.peers, change).await.map_err(ArchiveError::Other)
     }
 

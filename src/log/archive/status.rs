@@ -89,7 +89,8 @@ fn publish(archiver: &Archiver) {
         gauge!("katomic_archive_blocked", "reason" => reason).set(u8::from(why.is_some()));
         blocked.extend(why.map(|why| Blocking { node_id: archiver.node_id, reason: reason.to_owned(), why }));
     }
-    *archiver.peers.store_report.lock() = StoreReport { backup, blocked, missing, missing_records, reads: Vec::new() };
+    *archiver.peers.store_report.lock() =
+        StoreReport { backup, blocked, missing, missing_records, ..StoreReport::default() };
 }
 
 /// Returns the records that are neither in the store nor on this node.

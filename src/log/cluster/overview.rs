@@ -32,7 +32,8 @@ impl Membership {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let me = self.peers.identity().node_id;
-        let leads = metrics.current_leader == Some(me);
+        let (leader, term) = self.peers.fitness().newest_leader(metrics.current_leader, metrics.current_term);
+        let leads = leader == Some(me);
         let alone = self.transfer.sequencer.is_alone();
         let progress = if leads { seen_by_leader(&metrics) } else { self.peers.progress(&metrics) };
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
@@ -61,11 +62,10 @@ impl Membership {
             seen_by: me,
             cluster_id: self.peers.identity().kafka_cluster_id(),
             // As in `Log::status`, a leader without a quorum is not reported.
-            leader: metrics
-                .current_leader
+            leader: leader
                 .filter(|id| if *id == me { !alone } else { !self.peers.is_leader_gone() })
                 .filter(|_| !self.peers.is_removed()),
-            term: metrics.current_term,
+            term,
             last,
             committed: metrics.local_committed.map(|id| id.index()),
             checkpoint: metrics.snapshot.map(|id| id.index()),

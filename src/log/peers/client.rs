@@ -158,7 +158,13 @@ impl Client {
             Ok(link) => link.exchange(message::APPEND, &pieces, ANSWER_WITHIN).await,
             Err(error) => Err(error),
         };
-        self.drop_on_error(answered.and_then(appended))
+        let mut frame = self.drop_on_error(answered)?;
+        let result = match frame.kind {
+            message::REPORT_ONLY => Err(self.unreachable(&io::Error::other("its disk does not respond"))),
+            _ => Ok(self.drop_on_error(appended(&mut frame))?),
+        };
+        self.peers.hear_report(self.target, &frame.body);
+        result
     }
 
     async fn open_stream<'s, S>(&'s mut self, mut input: S) -> Result<AppendStream<'s>, RPCError<TypeConfig>>
@@ -214,9 +220,10 @@ fn unexpected(what: &str) -> RPCError<TypeConfig> {
     RPCError::Network(NetworkError::from_string(format!("the peer answered {what}")))
 }
 
-fn appended(frame: Frame) -> io::Result<AppendResult<TypeConfig>> {
-    expect(&frame, message::APPENDED)?;
-    Ok(message::decode_appended(frame.body).map_err(io::Error::other)?.map_err(Into::into))
+/// Takes the result of an append out of a frame.
+fn appended(frame: &mut Frame) -> io::Result<AppendResult<TypeConfig>> {
+    expect(frame, message::APPENDED)?;
+    Ok(message::take_appended(&mut frame.body).map_err(io::Error::other)?.map_err(Into::into))
 }
 
 /// A stream of appends on one connection. One task both sends and receives, which saves each entry a task switch.
@@ -266,7 +273,8 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
                     if frame.is_ok() && self.unanswered.is_empty() && self.heard < self.owed_since + ANSWER_WITHIN / 4 {
                         *self.answer_within = ANSWER_WITHIN;
                     }
-                    let result = frame.and_then(appended).and_then(|result| self.within_the_log(result));
+                    let result = frame.and_then(|mut frame| appended(&mut frame));
+                    let result = result.and_then(|result| self.within_the_log(result));
                     return Some(result.map_err(|error| self.lost(&error)));
                 }
                 Event::Alarm => {

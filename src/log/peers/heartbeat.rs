@@ -5,30 +5,94 @@
 //! has seen the heartbeat and the leader's vote is on disk.
 
 use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::TypeConfigExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::cross_check::Local;
+use super::{Peers, message};
+use crate::log::fitness::{Cause, Fitness, Report};
 use crate::log::raft::elections::SYNC_WITHIN;
-use crate::log::raft::types::TypeConfig;
+use crate::log::raft::types::{RaftMetrics, TypeConfig};
 
 /// How long to wait for Raft's own response before responding early.
 const RAFT_ANSWERS_WITHIN: Duration = Duration::from_millis(10);
+/// How long a node whose disk hangs waits for Raft, before it sends only its report.
+const REPORT_ONLY_AFTER: Duration = Duration::from_millis(500);
 
 /// Responds to heartbeats, and distinguishes a slow disk from a hung one.
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
     /// The end of the synced log while heartbeats are answered early, and since when it has been there.
     stuck_at: Mutex<Option<(u64, Instant)>>,
+    fitness: OnceLock<Arc<Fitness>>,
+}
+
+impl Peers {
+    /// Makes the answers to heartbeats read and update the sequencer's `fitness`. Call it before any connection.
+    pub(in crate::log) fn share_fitness(&self, fitness: Arc<Fitness>) {
+        let first = self.heartbeats.fitness.set(fitness).is_ok();
+        assert!(first, "the fitness is shared before its first use");
+    }
+
+    pub(in crate::log) fn fitness(&self) -> &Fitness {
+        self.heartbeats.fitness.get_or_init(Arc::default)
+    }
+
+    /// Returns the leader, also while Raft waits for the disk. See [`Fitness::newest_leader`].
+    pub(in crate::log) fn leader(&self, metrics: &RaftMetrics) -> Option<u64> {
+        self.fitness().newest_leader(metrics.current_leader, metrics.current_term).0
+    }
+
+    /// Returns the kind and the body of the frame that answers a heartbeat. This node's report follows the result,
+    /// where earlier builds ignore it.
+    pub(super) async fn answer_heartbeat(
+        &self,
+        local: &Local,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> io::Result<(u8, Vec<Bytes>)> {
+        let leader = request.vote.leader_id;
+        if request.vote.committed {
+            self.fitness().hear_leader(leader.voted_for, leader.term);
+        }
+        let stalled = async {
+            tokio::time::sleep(REPORT_ONLY_AFTER).await;
+            while self.fitness().own().unfit != Some(Cause::DiskStalled) {
+                tokio::time::sleep(REPORT_ONLY_AFTER).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            result = self.heartbeats.answer(local, request) => {
+                let result = message::encode_appended(&result?.map_err(Into::into));
+                Ok((message::APPENDED, vec![result, self.encode_own_report()]))
+            }
+            () = stalled => Ok((message::REPORT_ONLY, vec![self.encode_own_report()])),
+        }
+    }
+
+    fn encode_own_report(&self) -> Bytes {
+        let room_bytes = self.catch_up.segments().room_bytes();
+        let report = Report { room_bytes, ..self.fitness().own() };
+        postcard::to_extend(&report, Vec::new()).expect("a Vec takes any number of bytes").into()
+    }
+
+    /// Records the report in the `rest` of a follower's answer to a heartbeat, if there is one.
+    pub(super) fn hear_report(&self, follower: u64, rest: &[u8]) {
+        if let Ok(report) = postcard::from_bytes(rest) {
+            self.fitness().hear(follower, report);
+        }
+    }
 }
 
 impl Heartbeats {
     /// Hands a request to Raft, and returns the answer for the leader.
-    pub async fn answer(
+    async fn answer(
         &self,
         local: &Local,
         request: AppendEntriesRequest<TypeConfig>,

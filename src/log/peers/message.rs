@@ -55,6 +55,8 @@ pub(crate) const STANDBY_HELD: u8 = 11;
 pub(crate) const STANDBY_COLLECT: u8 = 12;
 /// The node has no standby of that term.
 pub(crate) const STANDBY_NONE: u8 = 13;
+/// The answer to a heartbeat from a node whose disk hangs: its report, and no promise.
+pub(crate) const REPORT_ONLY: u8 = 14;
 
 /// The purpose of a connection. Each class has its own connection, so a large transfer cannot delay a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -404,10 +406,15 @@ pub fn encode_appended(result: &StreamAppendResult<TypeConfig>) -> Bytes {
 /// # Errors
 /// If the bytes are not the result of an append.
 pub fn decode_appended(mut body: Bytes) -> Result<StreamAppendResult<TypeConfig>, EntryError> {
+    take_appended(&mut body)
+}
+
+/// Takes the result of an append from the front of `body`. In the answer to a heartbeat, the follower's report remains.
+pub(super) fn take_appended(body: &mut Bytes) -> Result<StreamAppendResult<TypeConfig>, EntryError> {
     Ok(match body.try_get_u8().map_err(|_| EntryError::Truncated)? {
-        MATCHED => Ok(get_id(&mut body)?),
-        CONFLICT => Err(StreamAppendError::Conflict(get_id(&mut body)?.ok_or(EntryError::Truncated)?)),
-        HIGHER_VOTE => Err(StreamAppendError::HigherVote(get_vote(&mut body)?)),
+        MATCHED => Ok(get_id(body)?),
+        CONFLICT => Err(StreamAppendError::Conflict(get_id(body)?.ok_or(EntryError::Truncated)?)),
+        HIGHER_VOTE => Err(StreamAppendError::HigherVote(get_vote(body)?)),
         _ => return Err(EntryError::Lengths),
     })
 }

@@ -424,7 +424,7 @@ impl Peers {
 
     /// Returns the replication progress on the leader. Other nodes return only the last reported in-sync voters.
     pub fn progress(&self, metrics: &RaftMetrics) -> Progress {
-        if metrics.current_leader == Some(self.identity.node_id) && metrics.replication.is_some() {
+        if self.leader(metrics) == Some(self.identity.node_id) && metrics.replication.is_some() {
             let mut progress = seen_by_leader(metrics);
             progress.in_sync.retain(|node| !self.cross_check.is_suspect(*node));
             return progress;
@@ -440,7 +440,10 @@ impl Peers {
     /// Returns what this node reports of the store and of its readers.
     pub(in crate::log) fn report(&self) -> store_report::StoreReport {
         let reads = vec![ReadReport { node_id: self.identity.node_id, ..self.egress.report() }];
-        store_report::StoreReport { reads, ..self.store_report.lock().clone() }
+        let unfit = self.fitness().unfit_nodes(self.identity.node_id).into_iter();
+        let unfit = unfit.map(|(node_id, cause)| store_report::UnfitNode { node_id, cause }).collect();
+        let overloaded = self.fitness().overloaded();
+        store_report::StoreReport { reads, unfit, overloaded, ..self.store_report.lock().clone() }
     }
 
     /// Returns the number of open peer connections, incoming and outgoing.

@@ -99,6 +99,8 @@ async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &A
         return Ok(());
     }
     match (hello.class, peers.raft.get()) {
+        // Raft may wait for the disk, and each connection would then stay open until the disk responds.
+        (Class::Append, _) if peers.fitness().has_hung_disk() => Ok(()),
         (Class::Append, Some(raft)) => {
             // As one of Raft's tasks, it can respond on the thread that has synced the entries.
             let (raft, peers) = (raft.clone(), peers.clone());
@@ -293,8 +295,7 @@ async fn calls(
                 let Some(local) = peers.cross_check.passed().await else { return Ok(()) };
                 let request = append_of(frame, peers, true)?;
                 *led = Some(Term(request.vote.leader_id.term));
-                let result = peers.heartbeats.answer(local, request).await?.map_err(Into::into);
-                (message::APPENDED, vec![message::encode_appended(&result)])
+                peers.answer_heartbeat(local, request).await?
             }
             message::ASK => {
                 let (ask, attached) = message::decode(frame.body).map_err(io::Error::other)?;

@@ -1,10 +1,12 @@
-//! What a node knows of the object store's health, and of its readers. It travels as JSON, so that it can gain fields.
+//! What a node knows of the object store's health, of its readers and of unfit nodes. It travels as JSON, so that it
+//! can gain fields.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::egress::ReadReport;
+use crate::log::fitness::Cause;
 
 /// The state of the store and the backup. Only the leader knows more than its own blocks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -20,6 +22,19 @@ pub struct StoreReport {
     pub missing_records: i64,
     /// The reads of each node that reports them.
     pub reads: Vec<ReadReport>,
+    /// The unfit nodes, by ascending id.
+    pub unfit: Vec<UnfitNode>,
+    /// The leader stays although it is unfit, because its predecessor had the same cause.
+    pub overloaded: Option<Cause>,
+}
+
+/// A node that should not lead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnfitNode {
+    /// The node.
+    pub node_id: u64,
+    /// Why it is unfit.
+    pub cause: Cause,
 }
 
 /// The state of the backup.
@@ -72,6 +87,10 @@ impl StoreReport {
         self.backup = self.backup.or(other.backup);
         self.blocked.extend(other.blocked);
         self.reads.extend(other.reads);
+        self.unfit.extend(other.unfit);
+        self.unfit.sort_by_key(|node| node.node_id);
+        self.unfit.dedup_by_key(|node| node.node_id);
+        self.overloaded = self.overloaded.or(other.overloaded);
         if self.missing.is_empty() {
             (self.missing, self.missing_records) = (other.missing, other.missing_records);
         }

@@ -19,15 +19,22 @@ pub(crate) struct DiskStatus {
 }
 
 impl Sequencer {
-    /// Returns how full the disk is. It counts as full while a refused write would be refused again. Writes stop
-    /// shortly before the free space reaches its minimum, so the free space alone would never show a full disk.
-    pub(crate) fn disk_status(&self) -> DiskStatus {
+    /// Returns whether this node's disk is full, without a call to the disk. It counts as full while a refused write
+    /// would be refused again. Writes stop shortly before the free space reaches its minimum, so the free space alone
+    /// would never show a full disk.
+    pub(crate) fn is_disk_full(&self) -> bool {
         let segments = self.replica.segments();
         let available = segments.room_bytes();
         let fits = |refused| (refused <= available).then_some(0);
         let still_refused = self.refused_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
+        still_refused || segments.is_out_of_space()
+    }
+
+    /// Returns how full the disk is.
+    pub(crate) fn disk_status(&self) -> DiskStatus {
+        let segments = self.replica.segments();
         DiskStatus {
-            is_full: still_refused || segments.is_out_of_space(),
+            is_full: self.is_disk_full(),
             free_bytes: segments.free_bytes().ok(),
             total_bytes: segments.total_bytes().ok(),
             min_free_bytes: segments.min_free_bytes(),

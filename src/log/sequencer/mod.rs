@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 
 use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
+use super::fitness::Fitness;
 use super::metrics::LogMetrics;
 use super::raft::lease::{Lease, Sent};
 use super::raft::longest_step::LongestStep;
@@ -105,6 +106,7 @@ pub struct Sequencer {
     read_ahead_bytes: AtomicU64,
     pub(super) longest_event: LongestStep,
     pub(super) standbys: Standbys,
+    pub(super) fitness: Arc<Fitness>,
 }
 
 struct State {
@@ -199,6 +201,7 @@ impl Sequencer {
         };
         Arc::new(Self {
             standbys: Standbys::new(lease.me()),
+            fitness: Arc::default(),
             replica,
             state: Mutex::new(state),
             completions: Arc::default(),

@@ -27,6 +27,7 @@ mod cluster;
 mod features;
 pub(super) mod gate;
 mod hostile;
+mod lag;
 mod leaders;
 mod lossy;
 mod maintenance;
@@ -40,6 +41,7 @@ mod send_order;
 mod space;
 mod standby;
 mod suite;
+mod unfit;
 
 use gate::GateDisk;
 use ports::{peer_address, peer_listener};

@@ -29,6 +29,7 @@ use transfers::Transfers;
 /// What the handles, the readers and the writer thread share.
 pub(super) struct Shared {
     pub files: Files,
+    pub disk_calls: Arc<crate::disk::OpenCalls>,
     /// All partitions. Apply adds them, and the writer removes a deleted one after the next checkpoint.
     pub table: RwLock<HashMap<TopicPartition, Arc<Partition>>>,
     pub pins: Pins,

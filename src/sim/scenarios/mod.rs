@@ -8,11 +8,13 @@ mod epochs;
 mod freshness;
 mod fused;
 mod groups;
+mod lag;
 mod latency;
 mod outbox;
 mod requests;
 mod standby;
 mod terms;
+mod unfit;
 
 use std::sync::Arc;
 

@@ -19,7 +19,7 @@ const ID_MAX: u64 = i32::MAX as u64;
 impl Membership {
     /// Handles the request of `node` to join, with its attached `offer`. Fails on any node but the leader. Idempotent.
     pub(in crate::log) async fn join(&self, node: &Node, offer: &[u8]) -> Result<Changed, MembershipError> {
-        if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
+        if self.metrics(|metrics| self.peers.leader(metrics)) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
         }
         if let Some(id) = self.learner_with(node)? {

@@ -82,7 +82,9 @@ impl Membership {
 
     /// Returns the leader's id, and its addresses if it is a member.
     pub(super) fn leader(&self) -> Option<(u64, Option<Node>)> {
-        self.metrics(|it| it.current_leader.map(|id| (id, it.membership_config.membership().get_node(&id).cloned())))
+        self.metrics(|it| {
+            self.peers.leader(it).map(|id| (id, it.membership_config.membership().get_node(&id).cloned()))
+        })
     }
 
     /// Makes a change, or forwards it to the leader.
@@ -117,7 +119,7 @@ impl Membership {
     /// # Errors
     /// See [`MembershipError`].
     pub async fn change_here(&self, change: &Change) -> Result<Changed, MembershipError> {
-        if self.metrics(|metrics| metrics.current_leader) != Some(self.me()) {
+        if self.metrics(|metrics| self.peers.leader(metrics)) != Some(self.me()) {
             return Err(MembershipError::NoLeader);
         }
         match change {
@@ -283,7 +285,7 @@ impl Membership {
             tokio::time::sleep(CHECK_EVERY).await;
             let (leads, member) = self.metrics(|metrics| {
                 let member = metrics.membership_config.membership().get_node(&self.me()).is_some();
-                (metrics.current_leader == Some(self.me()), member)
+                (self.peers.leader(metrics) == Some(self.me()), member)
             });
             if leads {
                 self.peers.note_removed(false);

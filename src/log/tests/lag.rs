@@ -1,0 +1,1 @@
+//! A follower's lag is measured in time.

@@ -1,0 +1,1 @@
+//! An unfit leader hands over.

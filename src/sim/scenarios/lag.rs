@@ -1,0 +1,1 @@
+//! A follower that lags behind the leader.
