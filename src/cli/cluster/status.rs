@@ -130,6 +130,8 @@ pub fn table(overview: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
