@@ -133,7 +133,9 @@ fn add(admin: &str, address: &str, node_id: Option<u64>, wait: bool) -> Result<O
         let overview = request(admin, "GET", "/v1/cluster/status", None)?;
         let members = overview["members"].as_array().cloned().unwrap_or_default();
         match members.iter().find(|member| member["node_id"] == id) {
-            Some(member) if member["voter"] == true => return Ok(done(id, "votes")),
+            Some(member) if member["voter"] == true && overview["changing"] != true => return Ok(done(id, "votes")),
+            // Joint consensus lists the node as a voter already, and no other change can begin before its end.
+            Some(member) if member["voter"] == true => {}
             Some(member) => {
                 let now = format!("node {id} catches up: {}\n", progress(member));
                 if now != printed {

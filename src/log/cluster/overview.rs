@@ -8,14 +8,14 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
 use super::listeners;
-use super::membership::Membership;
+use super::membership::{Membership, is_changing_voters};
 use crate::log::Member;
 use crate::log::entry::Node;
 use crate::log::peers::addresses::AddressOverrides;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
 pub use crate::log::peers::payloads::{MemberView, Overview};
-use crate::log::peers::{ANSWER_WITHIN, Progress, seen_by_leader};
+use crate::log::peers::{ANSWER_WITHIN, Progress, progress_at_leader};
 use crate::log::raft::types::RaftMetrics;
 use crate::segments::Segments;
 use crate::types::LogIndex;
@@ -35,7 +35,8 @@ impl Membership {
         let (leader, term) = self.peers.fitness().newest_leader(metrics.current_leader, metrics.current_term);
         let leads = leader == Some(me);
         let alone = self.transfer.sequencer.is_alone();
-        let progress = if leads { seen_by_leader(&metrics) } else { self.peers.progress(&metrics) };
+        let sequencer = &self.transfer.sequencer;
+        let progress = if leads { progress_at_leader(sequencer, &metrics) } else { self.peers.progress(&metrics) };
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
         let last = metrics.last_log_index;
         let mut members: Vec<MemberView> = metrics
@@ -69,7 +70,7 @@ impl Membership {
             last,
             committed: metrics.local_committed.map(|id| id.index()),
             checkpoint: metrics.snapshot.map(|id| id.index()),
-            changing: metrics.membership_config.membership().get_joint_config().len() > 1,
+            changing: is_changing_voters(&metrics),
             members,
         }
     }

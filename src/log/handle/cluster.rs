@@ -1,5 +1,7 @@
 //! The methods of [`Log`] by which an operator sees and changes the members, the leader and the feature level.
 
+use std::time::Duration;
+
 use crate::log::Log;
 use crate::log::cluster::leader_transfer::{TransferError, drain};
 use crate::log::cluster::maintenance::Maintenance;
@@ -23,6 +25,12 @@ impl Log {
         let Overview { members, seen_by, .. } = self.node.membership.overview_here();
         let others = members.into_iter().filter(|member| member.node_id != seen_by);
         others.filter_map(|member| Some((member.node_id, member.lag?))).collect()
+    }
+
+    /// Returns the id and the lag in time of each other member: the age of the oldest committed entry that it lacks.
+    /// Empty unless this node is the leader.
+    pub fn lag_times(&self) -> Vec<(u64, Duration)> {
+        self.node.peers.lag_times()
     }
 
     /// Adds the node at the peer address `address`, which must have the id `id` if one is given. It joins as a learner

@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::mpsc;
 
 use super::cluster::users::{Change, change_at};
-use super::peers::{relay, seen_by_leader};
+use super::peers::{progress_at_leader, relay};
 use super::{Log, Member, Relayed, StandbyStatus};
 use crate::leader::LeaderSettings;
 use crate::leader::queues::Queues;
@@ -57,7 +57,7 @@ impl Log {
         if wanted <= voters / 2 + 1 {
             return None;
         }
-        Some(seen_by_leader(&metrics).in_sync.len()).filter(|in_sync| *in_sync < wanted)
+        Some(progress_at_leader(&self.node.sequencer, &metrics).in_sync.len()).filter(|in_sync| *in_sync < wanted)
     }
 
     /// Returns the bytes of unanswered requests beyond which reading more of a connection would only fill memory.

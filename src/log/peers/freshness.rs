@@ -1,8 +1,8 @@
 //! Decides which followers may serve consumers. A follower is *fresh* if it shows what was committed 2 s ago.
 //!
-//! The ISR is no such bound, because it allows a number of entries of any age. Every heartbeat carries the leader's
-//! commit index, so both sides keep those of the last 2 s, and no clocks are compared. A follower dates a heartbeat by
-//! its arrival, which adds the time of its way to the bound.
+//! The ISR is no such bound, because a follower learns it late, and may not have applied what it has synced. Every
+//! heartbeat carries the leader's commit index, so both sides keep those of the last 2 s, and no clocks are compared. A
+//! follower dates a heartbeat by its arrival, which adds the time of its way to the bound.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};

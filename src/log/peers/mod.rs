@@ -25,6 +25,7 @@ mod heartbeat;
 pub mod link;
 pub mod message;
 pub mod payloads;
+mod progress;
 pub(crate) mod relay;
 pub(super) mod repair;
 pub mod server;
@@ -42,25 +43,27 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use metrics::{Counter, Histogram, Unit, describe_counter, describe_histogram};
-use openraft::async_runtime::{Instant as _, WatchReceiver};
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 
 use super::cluster::identity::Identity;
 use super::entry::Node;
 use super::raft::elections::Elections;
 use super::raft::lease::Lease;
-use super::raft::types::{RaftMetrics, StoredMembership};
+use super::raft::types::StoredMembership;
 use super::sequencer::Raft;
 use crate::egress::{Egress, ReadReport};
 use crate::os::Instant;
 use crate::tls::PeerTransport;
+use crate::types::Term;
 use crate::types::trees::CollectTree;
-use crate::types::{LogIndex, Term};
 use addresses::AddressOverrides;
 use catch_up::CatchUp;
 use cross_check::CrossCheck;
 use handshake::{Claim, Features};
 use message::{ClusterStatus, Discovered, Members};
+pub(super) use progress::progress_at_leader;
+pub use progress::{Progress, seen_by_leader};
 
 /// How long a peer may take to accept a connection.
 pub const CONNECT_WITHIN: Duration = Duration::from_secs(1);
@@ -68,10 +71,8 @@ pub const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 pub const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a write waits for a peer that accepts no data.
 pub const WRITE_WITHIN: Duration = Duration::from_secs(2);
-/// A voter is in sync if it acknowledged a heartbeat within this time and its lag is small.
+/// A voter is in sync if it acknowledged a heartbeat within this time, and has all that was committed this long ago.
 pub const IN_SYNC_WITHIN: Duration = Duration::from_secs(2);
-/// The largest lag of an in-sync voter, in entries. It covers what is in flight under load.
-const IN_SYNC_ENTRIES: u64 = 8192;
 
 /// The state that all peer connections of a node share.
 pub struct Peers {
@@ -168,17 +169,6 @@ struct PeerMetrics {
     /// The time to respond to a peer's heartbeat or request. The log store measures appends.
     latency: Histogram,
     connections: AtomicI64,
-}
-
-/// The followers' replication progress, as the leader sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// The in-sync voters, including the leader, by ascending id.
-    pub in_sync: Vec<u64>,
-    /// The last index known to be durable on each follower.
-    pub matched: BTreeMap<u64, LogIndex>,
-    /// The time since each follower last acknowledged the leader.
-    pub heard_ms: BTreeMap<u64, u64>,
 }
 
 impl Peers {
@@ -422,16 +412,6 @@ impl Peers {
         self.last_heard.lock().is_gone()
     }
 
-    /// Returns the replication progress on the leader. Other nodes return only the last reported in-sync voters.
-    pub fn progress(&self, metrics: &RaftMetrics) -> Progress {
-        if self.leader(metrics) == Some(self.identity.node_id) && metrics.replication.is_some() {
-            let mut progress = seen_by_leader(metrics);
-            progress.in_sync.retain(|node| !self.cross_check.is_suspect(*node));
-            return progress;
-        }
-        Progress { in_sync: self.last_heard.lock().in_sync(self.identity.node_id), ..Progress::default() }
-    }
-
     fn count_sent(&self, bytes: u64) {
         self.meters.sent.increment(bytes);
         self.egress.sent_to_peer(bytes);
@@ -450,26 +430,6 @@ impl Peers {
     pub fn connections(&self) -> i64 {
         self.meters.connections.load(Ordering::Relaxed)
     }
-}
-
-/// Computes the followers' progress from the leader's Raft metrics.
-pub fn seen_by_leader(metrics: &RaftMetrics) -> Progress {
-    let index = |id: &super::raft::types::LogId| LogIndex(id.index());
-    let replication = metrics.replication.iter().flatten();
-    let matched: BTreeMap<u64, LogIndex> =
-        replication.filter_map(|(node, id)| Some((*node, index(id.as_ref()?)))).collect_tree();
-    let heartbeats = metrics.heartbeat.iter().flatten();
-    let heard_ms: BTreeMap<u64, u64> = heartbeats
-        .filter_map(|(node, at)| Some((*node, u64::try_from(at.as_ref()?.elapsed().as_millis()).unwrap_or(u64::MAX))))
-        .collect_tree();
-    let heard = |node: &u64| heard_ms.get(node).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
-    let last = metrics.last_log_index.unwrap_or(0);
-    let close = |node: &u64| matched.get(node).is_some_and(|at| at.0.saturating_add(IN_SYNC_ENTRIES) >= last);
-    let mut in_sync: Vec<u64> = metrics.membership_config.voter_ids().collect();
-    in_sync.retain(|node| *node == metrics.id || (heard(node) && close(node)));
-    in_sync.sort_unstable();
-    in_sync.dedup();
-    Progress { in_sync, matched, heard_ms }
 }
 
 /// Counts a connection until it is dropped.

@@ -3,6 +3,7 @@
 #[cfg(feature = "simulation")]
 pub(super) mod applied;
 mod commit_notices;
+pub(super) mod commit_times;
 pub(crate) mod commits;
 pub(super) mod elections;
 pub mod entry_cache;

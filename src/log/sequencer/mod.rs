@@ -21,6 +21,7 @@ use super::cluster_clock::ClusterClock;
 use super::fatal::AbortOnPanic;
 use super::fitness::Fitness;
 use super::metrics::LogMetrics;
+use super::raft::commit_times::CommitTimes;
 use super::raft::lease::{Lease, Sent};
 use super::raft::longest_step::LongestStep;
 use super::raft::types::TypeConfig;
@@ -44,6 +45,7 @@ mod features;
 mod group;
 mod handover;
 pub mod in_flight;
+mod lag;
 mod pieces;
 mod queries;
 pub(super) mod recovery;
@@ -104,6 +106,7 @@ pub struct Sequencer {
     refused_bytes: AtomicU64,
     /// A copy of [`Admission::read_ahead_bytes`], which connections read without the mutex.
     read_ahead_bytes: AtomicU64,
+    pub(super) commit_times: Mutex<CommitTimes>,
     pub(super) longest_event: LongestStep,
     pub(super) standbys: Standbys,
     pub(super) fitness: Arc<Fitness>,
@@ -218,6 +221,7 @@ impl Sequencer {
             feature_check: Notify::new(),
             refused_bytes: AtomicU64::new(0),
             read_ahead_bytes: AtomicU64::new(u64::MAX),
+            commit_times: Mutex::default(),
             longest_event: LongestStep::default(),
         })
     }

@@ -55,6 +55,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             {
                 items.push(item?);
             }
+            self.sequencer.date(&items);
             self.replica.apply(items, |touched| {
                 self.sequencer.applied_to(touched);
                 if !touched.is_empty() {

@@ -27,18 +27,19 @@ use crate::log::entry::Node;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{self, Answer, Class, ClusterStatus, Discovered, PeerRequest};
 pub use crate::log::peers::payloads::{Change, Changed, MembershipError};
-use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, seen_by_leader};
+use crate::log::peers::{ANSWER_WITHIN, IN_SYNC_WITHIN, Peers, Progress, progress_at_leader};
 use crate::log::raft::types::{RaftMetrics, TypeConfig};
 use crate::log::sequencer::Raft;
 use crate::os::Instant;
+use crate::types::LogIndex;
 use crate::types::trees::CollectTree;
 
 mod admission;
 mod discovery;
 mod voters;
 
-/// A learner within this many entries of the log's end is promoted. The margin covers what is in flight under load.
-const CAUGHT_UP_ENTRIES: u64 = 1024;
+/// A learner is promoted once its lag is at most this. Writes may have to wait as long for the new voter.
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(1);
 /// How long a change waits for another one to end.
 const BUSY_WITHIN: Duration = Duration::from_secs(5);
 /// How long a change may take to commit before its result counts as unknown.
@@ -183,7 +184,8 @@ impl Membership {
         }
         let (known, voter) = self.metrics(|metrics| {
             let membership = metrics.membership_config.membership();
-            (membership.get_node(&found_id).cloned(), membership.voter_ids().any(|voter| voter == found_id))
+            let votes = membership.voter_ids().any(|voter| voter == found_id) && !is_changing_voters(metrics);
+            (membership.get_node(&found_id).cloned(), votes)
         });
         match (known, found.standing) {
             (Some(known), _) if known.rpc != node.rpc => {
@@ -209,7 +211,7 @@ impl Membership {
         let (node, voters, close) = self.metrics(|metrics| {
             let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect_tree();
             let node = metrics.membership_config.membership().get_node(&id).cloned();
-            (node, voters, seen_by_leader(metrics).in_sync)
+            (node, voters, progress_at_leader(&self.transfer.sequencer, metrics).in_sync)
         });
         let Some(node) = node else { return Ok(None) };
         if !voters.contains(&id) {
@@ -311,7 +313,12 @@ impl Membership {
     /// one change. The next call retries after an error.
     pub(crate) async fn advance(&self) {
         let Ok(_one) = self.one.try_lock() else { return };
-        let Some(change) = self.metrics(due).filter(|_| self.has_started_term()) else {
+        let sequencer = &self.transfer.sequencer;
+        let change = self.metrics(|metrics| {
+            let lag = |matched| sequencer.lag(metrics, matched).map(|lag| lag.time);
+            due(metrics, &progress_at_leader(sequencer, metrics), lag)
+        });
+        let Some(change) = change.filter(|_| self.has_started_term()) else {
             return self.finish_voters_change().await;
         };
         if let ChangeMembers::ReplaceAllVoters(voters) = &change
@@ -361,8 +368,18 @@ impl Membership {
     }
 }
 
-/// Returns the change that the leader should make next, if any.
-fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
+/// Returns whether joint consensus is in effect, or the entry that ends it is not committed yet.
+pub(super) fn is_changing_voters(metrics: &RaftMetrics) -> bool {
+    let both = [&metrics.membership_config, &metrics.committed_membership_config];
+    both.into_iter().any(|config| config.membership().get_joint_config().len() > 1)
+}
+
+/// Returns the change that the leader should make next, if any. `lag` gives the lag of a log that ends at an index.
+fn due(
+    metrics: &RaftMetrics,
+    progress: &Progress,
+    lag: impl Fn(LogIndex) -> Option<Duration>,
+) -> Option<ChangeMembers<u64, Node>> {
     metrics.replication.as_ref()?;
     let effective = &metrics.membership_config;
     if effective.log_id() != metrics.committed_membership_config.log_id() {
@@ -372,14 +389,11 @@ fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
     if joint.len() > 1 {
         return joint.last().cloned().map(ChangeMembers::ReplaceAllVoters);
     }
-    let last = metrics.last_log_index.unwrap_or(0);
-    let progress = seen_by_leader(metrics);
+    // The entries of a burst just before the learner was added are young, but may take it much longer than their age.
+    let added = LogIndex(effective.log_id().map_or(0, |id| id.index()));
+    let is_close = |at: &LogIndex| *at >= added && lag(*at).is_some_and(|lag| lag <= CAUGHT_UP_WITHIN);
     // A dead learner still has a matched index. Promoting it would only enlarge the quorum, so it must respond too.
-    let ready = |id: &u64| {
-        let close = progress.matched.get(id).is_some_and(|at| at.0.saturating_add(CAUGHT_UP_ENTRIES) >= last);
-        let heard = progress.heard_ms.get(id).is_some_and(|ago| u128::from(*ago) < IN_SYNC_WITHIN.as_millis());
-        close && heard
-    };
+    let ready = |id: &u64| progress.hears(*id) && progress.matched.get(id).is_some_and(is_close);
     let ready: BTreeSet<u64> = effective.membership().non_write_voter_ids().filter(ready).collect_tree();
     let voters = effective.voter_ids().collect_tree::<BTreeSet<_>>().len() + ready.len();
     let majority = progress.in_sync.len() + ready.len() > voters / 2;
@@ -414,6 +428,7 @@ mod tests {
 
     use super::*;
     use crate::log::peers::message::of_id;
+    use crate::log::peers::seen_by_leader;
     use crate::log::raft::types::TypeConfig;
 
     /// Returns the metrics of leader 1 with these voters and learner 4. All have the whole log, and `heard` respond.
@@ -434,6 +449,36 @@ mod tests {
             committed_membership_config: entry,
             ..RaftMetrics::new_initial(1)
         }
+    }
+
+    fn due(metrics: &RaftMetrics) -> Option<ChangeMembers<u64, Node>> {
+        super::due(metrics, &seen_by_leader(metrics), |_| Some(Duration::ZERO))
+    }
+
+    #[test]
+    fn a_learner_is_promoted_by_its_lag_in_time_and_not_in_entries() {
+        let metrics = RaftMetrics { last_log_index: Some(100_000), ..seen(&[1, 2, 3], &[2, 3, 4]) };
+        let is_promoted = |lag| super::due(&metrics, &seen_by_leader(&metrics), |_| lag).is_some();
+        let lags = [Some(CAUGHT_UP_WITHIN), Some(2 * CAUGHT_UP_WITHIN), None];
+        assert_eq!(lags.map(is_promoted), [true, false, false]);
+    }
+
+    #[test]
+    fn a_learner_is_not_promoted_before_it_has_the_entry_that_added_it() {
+        let mut metrics = seen(&[1, 2, 3], &[2, 3, 4]);
+        metrics.replication.as_mut().unwrap().insert(4, Some(of_id((1, 2))));
+        assert_eq!(due(&metrics), None);
+    }
+
+    #[test]
+    fn the_voters_are_changing_until_the_end_of_joint_consensus_is_committed() {
+        let after = seen(&[1, 2, 3, 4], &[]);
+        let nodes: BTreeMap<u64, Node> = after.membership_config.nodes().map(|(id, it)| (*id, it.clone())).collect();
+        let joint = openraft::Membership::new(vec![[1, 2, 3].into(), [1, 2, 3, 4].into()], nodes).unwrap();
+        let joint = Arc::new(openraft::StoredMembership::new(Some(of_id((1, 2))), joint));
+        assert!(is_changing_voters(&RaftMetrics { membership_config: joint.clone(), ..after.clone() }));
+        assert!(is_changing_voters(&RaftMetrics { committed_membership_config: joint, ..after.clone() }));
+        assert!(!is_changing_voters(&after));
     }
 
     #[test]

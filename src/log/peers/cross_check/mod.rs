@@ -101,6 +101,11 @@ impl CrossCheck {
         self.local.get().is_some_and(|local| *local.store.durable().borrow() > index)
     }
 
+    /// Returns this node's sequencer, once the rounds have started.
+    pub(super) fn sequencer(&self) -> Option<&Sequencer> {
+        self.local.get().map(|local| &*local.sequencer)
+    }
+
     /// Starts the rounds on the current runtime. Called once, before the node accepts connections.
     pub fn start(peers: &Arc<Peers>, local: Local) {
         let (peers, mut links) = (peers.clone(), BTreeMap::new());
