@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
+use super::leader_preference::{self, LeaderPreference};
 use super::settings::Settings;
+use super::settings::added::{HANDOVER_ENABLE, LEADERS_PREFERENCE};
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::{
@@ -19,7 +21,7 @@ const OF_FIRST_RELEASE: [&str; 5] =
     ["log.retention.bytes", "log.retention.hours", "log.retention.minutes", "log.retention.ms", "message.max.bytes"];
 
 /// Those that need feature level 1 or more, besides the defaults of topic settings. `api` and `leader` look them up.
-const LATER: [&str; 27] = [
+const LATER: [&str; 29] = [
     "auto.create.topics.enable",
     "num.partitions",
     "delete.topic.enable",
@@ -47,6 +49,8 @@ const LATER: [&str; 27] = [
     "katomic.txn.ids.max",
     "katomic.network.out.bytes.per.second",
     "katomic.reads.spread",
+    HANDOVER_ENABLE,
+    LEADERS_PREFERENCE,
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -137,9 +141,15 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
         if OF_FIRST_RELEASE.contains(&name) || group::broker_names().any(|known| known == name) {
             return setting.read(value);
         }
+        // Earlier releases store it too, so it needs no level. Only a node's start skips an invalid value.
+        if name == LEADERS_PREFERENCE {
+            let invalid = || ConfigError::bad(name, value, leader_preference::EXPECTED).to_string();
+            return LeaderPreference::parse(value).map(|preference| preference.to_string()).ok_or_else(invalid);
+        }
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
         let needed = match name {
+            HANDOVER_ENABLE => 5,
             "katomic.txn.logged.id.prefixes" | "katomic.network.out.bytes.per.second" | "katomic.reads.spread" => 4,
             "katomic.page.records" => 3,
             DEFAULT_TXN_ORDER => 2,

@@ -13,6 +13,7 @@ pub(crate) mod cluster;
 pub(crate) mod escape;
 pub(crate) mod file;
 pub(crate) mod kafka_file;
+pub(crate) mod leader_preference;
 pub mod limits;
 pub mod listeners;
 pub(crate) mod log_throttle;

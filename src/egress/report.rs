@@ -42,7 +42,7 @@ pub(crate) enum MoveReason {
     Stale,
     /// It reads too little to need a follower.
     Light,
-    /// Its follower stops, or is in maintenance.
+    /// Its follower stops, is in maintenance, or is unfit.
     Stopping,
     /// It asks for an offset that only the leader can judge.
     PastEnd,

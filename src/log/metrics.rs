@@ -102,6 +102,7 @@ impl LogMetrics {
 
 /// Registers the help texts of the metrics of Raft, transactions and outbox workers.
 pub(crate) fn describe_metrics() {
+    super::fitness::describe_metrics();
     describe_histogram!("katomic_admission_wait_seconds", Unit::Seconds, "Time a write waited for its turn, by class");
     describe_gauge!("katomic_admission_window_bytes", Unit::Bytes, "Bulk in flight at which further bulk waits");
     describe_gauge!("katomic_admission_queued_bytes", Unit::Bytes, "Writes that wait for their turn at the log");

@@ -239,6 +239,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         TypeConfig::spawn(parts.sequencer.clone().follow_syncs(parts.store.durable()));
     }
     spawn_boxed(maintenance::stand(raft.clone(), parts.peers.clone(), parts.sequencer.clone()));
+    spawn_boxed(elections::replace_dead_leader(raft.clone(), parts.peers.clone(), parts.sequencer.clone()));
     spawn_boxed(elections::watch(raft.clone(), parts.peers.clone(), parts.sequencer.clone(), parts.store.clone()));
     let local = Local {
         raft: raft.clone(),
@@ -263,6 +264,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         spawn_boxed(server::serve(listener, parts.peers.clone()));
     }
     if is_initialized {
+        parts.peers.fitness().note_restart();
         second_cluster::check_seeds(&parts.peers).await?;
         if raft.voter_ids().eq([id]) && elections::has_own_membership(&raft, &parts.peers) {
             // The only voter need not wait for an election timeout.
@@ -288,16 +290,21 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
 /// Passes leadership changes to the sequencer until Raft stops. The channel is not updated on each commit.
 async fn follow_leadership(raft: Raft, sequencer: Arc<Sequencer>, sole_member: SoleMember, fatal: Fatal) {
     let mut metrics = raft.server_metrics();
+    let mut heard = sequencer.fitness.leader_changes();
     loop {
         let (leading, voters) = {
             let now = metrics.borrow_watched();
             sole_member.set(now.membership_config.nodes().count());
-            let leading = (now.state == ServerState::Leader).then(|| Term(now.vote.leader_id.term));
+            let term = now.vote.leader_id.term;
+            let (_, newest_term) = sequencer.fitness.newest_leader(now.current_leader, term);
+            let leading = (now.state == ServerState::Leader && term == newest_term).then_some(Term(term));
             (leading, now.membership_config.membership().get_joint_config().clone())
         };
         sequencer.leadership(leading, voters);
-        if metrics.changed().await.is_err() {
-            break;
+        tokio::select! {
+            biased;
+            changed = metrics.changed() => if changed.is_err() { break },
+            _ = heard.changed() => {}
         }
     }
     match &raft.metrics().borrow_watched().running_state {
@@ -333,6 +340,8 @@ pub fn membership(
     let membership = Arc::new(Membership { raft: raft.clone(), peers: peers.clone(), transfer, one, caught_up });
     peers.set_cluster_handler(&membership);
     runtime.spawn_boxed(membership.clone().run());
+    runtime.spawn_boxed(membership.clone().judge_fitness(replica.segments().clone()));
+    runtime.spawn_boxed(membership.clone().hand_over_when_due());
     runtime.spawn_boxed(membership.clone().raise_feature_level());
     runtime.spawn_boxed(membership.clone().catch_up(replica.segments().clone()));
     runtime.spawn_boxed(membership.clone().keep_in_touch(fatal.clone()));

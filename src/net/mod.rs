@@ -150,9 +150,19 @@ pub trait Service: Clone + Send + Unpin + 'static {
     fn sender(&self) -> Sender {
         Sender::default()
     }
+
+    /// Returns a receiver that wakes when all connections are to be closed, because requests may wait for a hung disk.
+    #[doc(hidden)]
+    fn releases(&self) -> Option<watch::Receiver<()>> {
+        None
+    }
 }
 
 impl Service for Api {
+    fn releases(&self) -> Option<watch::Receiver<()>> {
+        Some(self.log.client_releases())
+    }
+
     fn sender(&self) -> Sender {
         Sender::new(self.log.egress().clone(), self.response_size())
     }
@@ -322,6 +332,7 @@ pub(crate) async fn serve_secured<S: Service>(
     let ((listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
         (listeners.into_iter().unzip(), relayed.unzip());
     let mut connections = JoinSet::new();
+    let mut releases = services.first().and_then(|(service, _)| service.releases());
     let reserve = Arc::new(Semaphore::new(settings.requests_bytes_max.min(REQUESTS_BYTES_MAX) / RESERVE_DIVISOR));
     let shared = Shared { requests, reserve, answers: Arc::default(), stop: stop.clone() };
     loop {
@@ -330,6 +341,10 @@ pub(crate) async fn serve_secured<S: Service>(
             biased;
             () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
             Some(ended) = connections.join_next() => log_panic(ended),
+            Some(()) = async { releases.as_mut()?.changed().await.ok() } => {
+                tracing::warn!(connections = connections.len(), "closing the clients' connections: the disk stalls");
+                connections.abort_all();
+            }
             Some(relayed) = async { relays.as_mut()?.recv().await } => match &relay_service {
                 Some(service) if has_room => drop(connections.spawn(serve_relayed(relayed, service, settings, &shared))),
                 Some(_) | None => log_refusal(&relayed.host, "max.connections"),

@@ -432,6 +432,7 @@ fn open_storage(
     if !config.listens_for_peers && log.status().members.len() > 1 {
         tracing::warn!("this node is a member of a cluster, and the others cannot reach it: set --rpc-addr");
     }
+    log.change_handover_settings(settings.into());
     log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());
     Ok(Opened { log, reader, segments })
 }
@@ -443,6 +444,7 @@ fn enable_reload(reload: &Reload, running: &Settings, log: &Log, api: &Api) {
     reload.start(Box::new(move |settings, changes| {
         crate::net::log_slower_than(settings.slow_request_ms.unsigned_abs());
         log.change_settings(settings.into(), settings.recovery_bytes_per_second.unsigned_abs());
+        log.change_handover_settings(settings.into());
         log.allow_feature_level(settings.feature_level_max().into());
         let mut running = running.write();
         for (name, value) in changes {

@@ -26,7 +26,7 @@ pub(super) fn serves(call: &Call<'_>, role: PartitionRole, by_rack: bool, now: I
         Some(reason) => Some(reason),
         None if by_rack => None,
         None if !spread::may_move(call, &state) => Some(MoveReason::NotAllowed),
-        None if call.api.log.is_in_maintenance() => Some(MoveReason::Stopping),
+        None if call.api.log.declines_moved_readers() => Some(MoveReason::Stopping),
         None => state.visit.reason_to_end(now),
     };
     match reason {

@@ -70,7 +70,7 @@ async fn balance(api: &Api) {
         tokio::time::sleep(MEASURE_EVERY).await;
         let is_full = api.log.egress().report().is_full;
         let heavy = measure(api, std::mem::replace(&mut last, Instant::now()).elapsed(), is_full);
-        let takes_readers = follower::refusal(api).is_none() && spread::is_on(api) && !api.log.is_in_maintenance();
+        let takes_readers = follower::refusal(api).is_none() && spread::is_on(api) && !api.log.declines_moved_readers();
         let is_stale = api.log.serving().is_none() && !api.cluster.is_fresh();
         api.log.egress().update_report(|report| {
             (report.readers, report.is_stale) = (heavy.len(), is_stale);

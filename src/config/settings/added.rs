@@ -3,7 +3,8 @@
 //! Their descriptions are in `BROKER_SETTINGS`.
 
 use super::Row;
-use super::text::Place::{Auto, Flag, Limit, Long, OneOf, Text};
+use super::text::Place::{Auto, Flag, Limit, Long, OneOf, Racks, Text};
+use crate::config::leader_preference::LeaderPreference;
 use crate::config::limits::RECEIPT_MS_DEFAULT;
 use crate::types::settings::{DEFAULT_TXN_ORDER, TXN_ORDERS};
 
@@ -30,13 +31,20 @@ pub(crate) const NETWORK_OUT: &str = "katomic.network.out.bytes.per.second";
 /// Whether a leader with a full network link moves readers to followers.
 pub(crate) const READS_SPREAD: &str = "katomic.reads.spread";
 
+/// Whether a leader hands over by itself.
+pub(crate) const HANDOVER_ENABLE: &str = "katomic.leader.handover.enable";
+/// The racks whose nodes should lead. It keeps Redpanda's name, under which earlier releases stored it.
+pub(crate) const LEADERS_PREFERENCE: &str = "default_leaders_preference";
+
 /// The settings of this file, as in the table of all others.
 pub(super) const TABLE: &[Row] = &[
     // A node repeats a request with a key by itself, which a shorter time would make unsafe.
     ("katomic.atomic.receipt.ms", |s| Long(&mut s.others.added.receipt_ms, 60_000..=i64::MAX)),
     (DEFAULT_TXN_ORDER, |s| OneOf(&mut s.others.added.txn_order, TXN_ORDERS)),
+    (HANDOVER_ENABLE, |s| Flag(&mut s.others.added.handover_enable)),
     (HTTP_PROXY_ADDR, |s| Text(&mut s.others.added.http_proxy_addr, 0..=4_096)),
     (HTTP_PROXY_ADVERTISED, |s| Text(&mut s.others.added.http_proxy_advertised, 0..=4_096)),
+    (LEADERS_PREFERENCE, |s| Racks(&mut s.others.added.leaders_preference)),
     // A smaller number was probably meant in another unit, and would all but stop the readers.
     (NETWORK_OUT, |s| Limit(&mut s.others.added.network_out_bytes_per_second, 16 << 10..=i64::MAX)),
     ("katomic.page.commits.bytes", |s| Long(&mut s.others.added.page_commits_bytes, 0..=1 << 30)),
@@ -55,8 +63,10 @@ pub(super) const TABLE: &[Row] = &[
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Added {
     pub receipt_ms: i64,
+    pub handover_enable: bool,
     pub http_proxy_addr: String,
     pub http_proxy_advertised: String,
+    pub leaders_preference: LeaderPreference,
     pub network_out_bytes_per_second: i64,
     pub page_commits_bytes: i64,
     pub page_hosts: String,
@@ -75,8 +85,10 @@ impl Default for Added {
     fn default() -> Self {
         Self {
             receipt_ms: RECEIPT_MS_DEFAULT,
+            handover_enable: true,
             http_proxy_addr: String::new(),
             http_proxy_advertised: String::new(),
+            leaders_preference: LeaderPreference::default(),
             network_out_bytes_per_second: -1,
             page_commits_bytes: 32 << 20,
             page_hosts: String::new(),

@@ -474,6 +474,7 @@ mod tests {
                 Long(place, range) if *place == *range.end() => range.start().to_string(),
                 Int(_, range) | Long(_, range) | Unset(_, range) | Place::Limit(_, range) => range.end().to_string(),
                 Text(_, _) | Place::Secret(_) => "another".to_owned(),
+                Place::Racks(_) => "racks:another".to_owned(),
                 OneOf(_, values) => values.last().expect("there is a choice").to_string(),
             }
         }

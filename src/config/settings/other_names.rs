@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
-use super::added::{Added, NETWORK_OUT};
+use super::added::{Added, LEADERS_PREFERENCE, NETWORK_OUT};
 use crate::config::cluster::StartProperties;
+use crate::config::leader_preference::LeaderPreference;
 use crate::config::security::{Given, of_listener};
 use crate::config::{ConfigError, Mode, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES, Meaning};
@@ -30,8 +31,10 @@ pub struct Others {
 impl Others {
     /// Replaces the settings that a reload does not change.
     pub(super) fn keeping(self, added: &Added) -> Self {
-        let Added { network_out_bytes_per_second, reads_spread, .. } = self.added;
-        Self { added: Added { network_out_bytes_per_second, reads_spread, ..added.clone() }, ..self }
+        let Added { handover_enable, leaders_preference, network_out_bytes_per_second, reads_spread, .. } = self.added;
+        let kept = added.clone();
+        let added = Added { handover_enable, leaders_preference, network_out_bytes_per_second, reads_spread, ..kept };
+        Self { added, ..self }
     }
 }
 
@@ -48,6 +51,10 @@ fn is_of_tiering(name: &str) -> bool {
 impl Settings {
     /// Returns why a node skips an invalid value with a warning, if it does: earlier releases started with it.
     pub(crate) fn reason_to_skip(name: &str, value: &str) -> Option<&'static str> {
+        if names::normalized(name) == LEADERS_PREFERENCE && !names::is_null(value) {
+            let reason = "the value is skipped, because it is not none, racks:RACK,RACK or ordered_racks:RACK,RACK";
+            return LeaderPreference::parse(value).is_none().then_some(reason);
+        }
         let is_skipped = names::normalized(name) == "kafka_throughput_limit_node_out_bps"
             && Self::for_mode(Mode::Production).set(NETWORK_OUT, value).is_err();
         is_skipped.then_some("the value is skipped, because it is neither null nor at least 16384 bytes per second")

@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 
 use super::other_names::default_names;
 use super::{Settings, rows};
+use crate::config::leader_preference::{self, LeaderPreference};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::whole_number;
 use crate::types::trees::CollectTree;
-use Place::{Auto, Flag, Int, Limit, Long, OneOf, Secret, Text, Unset};
+use Place::{Auto, Flag, Int, Limit, Long, OneOf, Racks, Secret, Text, Unset};
 
 impl Settings {
     /// Changes one setting, by Katomic's, Kafka's or Redpanda's name. Units, letter case and spaces are forgiven.
@@ -49,6 +50,10 @@ impl Settings {
                 let expected = format!("{} to {} bytes long", bytes.start(), bytes.end());
                 return Err(ConfigError::bad(key, value, &expected));
             }
+            Racks(place) => {
+                let preference = LeaderPreference::parse(value);
+                *place = preference.ok_or_else(|| ConfigError::bad(key, value, leader_preference::EXPECTED))?;
+            }
             Secret(place) => *place = value.trim().to_owned(),
             OneOf(place, values) => {
                 let known = values.iter().find(|known| known.eq_ignore_ascii_case(value.trim()));
@@ -69,6 +74,7 @@ impl Settings {
             Long(place, _) | Limit(place, _) => place.to_string(),
             Unset(place, _) => place.as_ref()?.to_string(),
             Text(place, _) => place.clone(),
+            Racks(place) => place.to_string(),
             Secret(_) => return None,
             OneOf(place, _) => (*place).to_owned(),
         })
@@ -108,6 +114,7 @@ pub(super) enum Place<'a> {
     Unset(&'a mut Option<i64>, RangeInclusive<i64>),
     /// Text with a length in this range of bytes.
     Text(&'a mut String, RangeInclusive<usize>),
+    Racks(&'a mut LeaderPreference),
     /// Text that can be set, but not read back.
     Secret(&'a mut String),
     OneOf(&'a mut &'static str, &'static [&'static str]),

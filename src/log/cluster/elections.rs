@@ -1,19 +1,73 @@
-//! Keeps a node from standing for election too early, and a leader without a quorum from blocking an election.
+//! When a node stands for election, and how a leader without a quorum avoids blocking an election.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::InstantOf;
 
 use super::identity::Role;
 use super::membership::CHECK_EVERY;
 use crate::log::peers::Peers;
 use crate::log::raft::log_store::LogStore;
+use crate::log::raft::types::{TypeConfig, Vote};
 use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
+use crate::types::trees::CollectTree;
 
 /// Without a leader for this long, a node logs a warning, and repeats it at this interval.
 const LEADERLESS_WARNING_EVERY: Duration = Duration::from_secs(10);
+/// The other followers heard the leader at about the same time. Their promises end at most this much later.
+const PROMISES_END_WITHIN: Duration = Duration::from_millis(10);
+/// The followers of a dead leader stand in the order of their ids, this far apart, so that they do not split the vote.
+const TURN: Duration = Duration::from_millis(40);
+/// The time after which each has a second turn, in case a promise had not ended.
+const SECOND_TURN_AFTER: Duration = Duration::from_millis(200);
+
+/// Returns whether this node leaves an election to the others if it can.
+pub(super) fn stands_late(sequencer: &Sequencer, me: u64) -> bool {
+    sequencer.maintenance() == Some(me) || sequencer.fitness.own().unfit.is_some()
+}
+
+/// Stands for election as soon as the promise to a leader has ended whose connection has closed, as it does when the
+/// process dies. Raft alone would wait 400 to 800 ms longer. Ends with the runtime.
+///
+/// A wrong guess does no harm: this starts with a pre-vote, which fails as long as a majority hears the leader.
+pub(in crate::log) async fn replace_dead_leader(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
+    let me = peers.identity().node_id;
+    let promise = peers.elections().timing().election_timeout;
+    let mut tried = None;
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if sequencer.serving().is_some() || !peers.is_leader_gone() {
+            continue;
+        }
+        let Some(followed @ (vote, heard_at)) = followed(&raft, me).await else { continue };
+        let leader = vote.leader_id.voted_for;
+        let ahead: BTreeSet<u64> = raft.voter_ids().filter(|id| *id < me && *id != leader).collect_tree();
+        let turn = heard_at + promise + PROMISES_END_WITHIN + TURN * ahead.len() as u32;
+        if tried.replace(followed) == Some(followed) {
+            continue;
+        }
+        for at in [turn, turn + SECOND_TURN_AFTER].into_iter().filter(|at| *at > TypeConfig::now()) {
+            TypeConfig::sleep_until(at).await;
+            let is_willing = !stands_late(&sequencer, me) && has_own_membership(&raft, &peers);
+            if !is_willing || self::followed(&raft, me).await != Some(followed) {
+                break;
+            }
+            // An error means that Raft has stopped.
+            drop(raft.trigger().elect(true).await);
+        }
+    }
+}
+
+/// Returns the vote of the leader that this node follows, and when Raft last heard that leader.
+async fn followed(raft: &Raft, me: u64) -> Option<(Vote, InstantOf<TypeConfig>)> {
+    let (vote, heard_at) = raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await.ok()?;
+    (vote.committed && vote.leader_id.voted_for != me).then_some((vote, heard_at?))
+}
 
 /// Returns whether this node's log has reached a membership that means this node.
 ///

@@ -1,4 +1,4 @@
-//! Planned leadership transfers, before a node stops or on an operator's request.
+//! Planned leadership transfers: before a node stops, on an operator's request, or as an automatic handover.
 //!
 //! ```text
 //!  drain ───────────▶ hand over ──────▶ step down ───────────▶ elected
@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 
-use crate::log::peers::seen_by_leader;
 use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
 use crate::types::Term;
@@ -31,6 +30,8 @@ const IN_SYNC_POLL: Duration = Duration::from_millis(50);
 
 /// How long to wait for the new leader's first entry.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
+/// The same on a node whose disk stalls. It would never see that entry.
+const SERVES_UNSEEN_WITHIN: Duration = Duration::from_millis(100);
 
 /// Why leadership was not transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -138,12 +139,17 @@ impl Transfer {
             self.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::NotLeader)?;
         }
         let mut metrics = self.raft.server_metrics();
+        let mut heard = self.sequencer.fitness.leader_changes();
         let elected = async {
             loop {
-                if let Some(leader) = metrics.borrow_watched().current_leader.filter(|leader| *leader != self.me) {
+                if let Some(leader) = self.sequencer.leader_known().filter(|leader| *leader != self.me) {
                     return Some(leader);
                 }
-                metrics.changed().await.ok()?;
+                tokio::select! {
+                    biased;
+                    changed = metrics.changed() => changed.ok()?,
+                    _ = heard.changed() => {}
+                }
             }
         };
         let Ok(Some(leader)) = tokio::time::timeout(ELECTED_WITHIN, elected).await else {
@@ -151,7 +157,8 @@ impl Transfer {
         };
         // The new leader serves once its first entry is applied, which may need this node's acknowledgement. So neither
         // shut down nor redirect the parked requests before that.
-        let wait = self.raft.wait(Some(SERVES_WITHIN));
+        let is_stalled = self.sequencer.fitness.own().stalled_ms > 0;
+        let wait = self.raft.wait(Some(if is_stalled { SERVES_UNSEEN_WITHIN } else { SERVES_WITHIN }));
         let serves = wait.metrics(
             |metrics| metrics.last_applied.is_some_and(|id| id.committed_leader_id().term > term.0),
             "the next leader's first entry",
@@ -162,25 +169,20 @@ impl Transfer {
         Ok(leader)
     }
 
-    /// Chooses the next leader: `wanted` if it is eligible, otherwise the voter with the most entries. In-sync voters
-    /// that are not in maintenance are preferred. A node in maintenance cannot be requested by id.
+    /// Chooses the next leader: `wanted` if it is eligible, otherwise the best voter. That one is in sync and not in
+    /// maintenance, then fit, then in a preferred rack, and then has the most entries. A node in maintenance cannot be
+    /// requested by id.
     fn choose(&self, wanted: Option<u64>) -> Result<u64, TransferError> {
-        let maintained = self.sequencer.maintenance();
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let mut voters = metrics.membership_config.voter_ids().filter(|id| *id != self.me);
-        let close = seen_by_leader(&metrics).in_sync;
-        if let Some(wanted) = wanted {
-            return match voters.find(|id| *id == wanted) {
-                Some(id) if maintained == Some(id) => Err(TransferError::InMaintenance(id)),
-                Some(id) if !close.contains(&id) => Err(TransferError::NotInSync(id)),
-                found => found.ok_or(TransferError::NotAVoter(wanted)),
-            };
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let mut voters = self.other_voters(&metrics, &self.settings().preference).into_iter();
+        let Some(wanted) = wanted else {
+            return voters.max_by_key(|voter| voter.merit()).map(|voter| voter.id).ok_or(TransferError::NobodyElse);
+        };
+        match voters.find(|voter| voter.id == wanted) {
+            Some(voter) if voter.is_in_maintenance => Err(TransferError::InMaintenance(wanted)),
+            Some(voter) if !voter.is_in_sync => Err(TransferError::NotInSync(wanted)),
+            Some(_) => Ok(wanted),
+            None => Err(TransferError::NotAVoter(wanted)),
         }
-        let replicated = metrics.replication.as_ref();
-        let matched = |id: &u64| replicated.and_then(|all| all.get(id)).and_then(Option::as_ref);
-        let rank = |id: &u64| (close.contains(id) && maintained != Some(*id), matched(id));
-        let best = voters.max_by(|one, other| rank(one).cmp(&rank(other)));
-        best.ok_or(TransferError::NobodyElse)
     }
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use super::membership::{CHANGED_WITHIN, CHECK_EVERY, Changed, Membership, MembershipError};
 use crate::leader::request::{Caller, Request, Response};
-use crate::log::peers::{Peers, seen_by_leader};
+use crate::log::peers::{Peers, progress_at_leader};
 use crate::log::sequencer::{Handling, Raft, Sequencer};
 use crate::os::Instant;
 use crate::state::command::ConfigChange;
@@ -87,7 +87,8 @@ impl Membership {
         }
         let (member, relief) = self.metrics(|metrics| {
             let member = metrics.membership_config.membership().get_node(&node).is_some();
-            (member, seen_by_leader(metrics).in_sync.iter().any(|id| *id != node))
+            let in_sync = progress_at_leader(&self.transfer.sequencer, metrics).in_sync;
+            (member, in_sync.iter().any(|id| *id != node))
         });
         let done = match (member, node == self.me()) {
             (false, _) => self.write_maintenance(None).await.map(|()| None),
@@ -103,8 +104,8 @@ impl Membership {
     }
 }
 
-/// Enables elections on this node. In maintenance, does so only after a long time without a leader. Runs until the
-/// runtime stops.
+/// Enables elections on this node. In maintenance or while it is unfit, does so only after a long time without a
+/// leader. Runs until the runtime stops.
 pub async fn stand(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
     let me = peers.identity().node_id;
     let mut led = Instant::now();
@@ -112,7 +113,7 @@ pub async fn stand(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
         if sequencer.serving().is_some() || peers.heard_within(CHECK_EVERY) {
             led = Instant::now();
         }
-        let is_willing = sequencer.maintenance() != Some(me) || led.elapsed() >= STANDS_AFTER;
+        let is_willing = !super::elections::stands_late(&sequencer, me) || led.elapsed() >= STANDS_AFTER;
         raft.runtime_config().elect(is_willing && super::elections::has_own_membership(&raft, &peers));
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -4,6 +4,7 @@ pub mod address_change;
 pub mod bootstrap;
 pub(super) mod elections;
 pub(super) mod features;
+mod handover;
 pub mod identity;
 pub(crate) mod join_proof;
 pub mod leader_transfer;

@@ -7,6 +7,7 @@ use crate::log::cluster::leader_transfer::{TransferError, drain};
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::membership::{Change, Changed, MembershipError};
 use crate::log::cluster::overview::Overview;
+use crate::log::fitness::HandoverSettings;
 use crate::log::peers::handshake::Capabilities;
 use crate::state::command::FeatureLevel;
 use crate::types::Term;
@@ -115,6 +116,11 @@ impl Log {
     /// Returns this node's feature levels: applied, supported and allowed.
     pub(crate) fn feature_levels(&self) -> Capabilities {
         Capabilities { current: self.node.sequencer.feature_level(), ..self.node.peers.features().capabilities() }
+    }
+
+    /// Sets this node's settings for automatic handovers. Those of the cluster override them.
+    pub(crate) fn change_handover_settings(&self, settings: HandoverSettings) {
+        self.node.sequencer.fitness.change_settings(settings);
     }
 
     /// Applies a reloaded `katomic.feature.level.max`.

@@ -19,16 +19,24 @@ impl Log {
         visible.is_some_and(|visible| self.node.peers.freshness.is_fresh(visible, Instant::now()))
     }
 
-    /// Returns whether this node is about to be restarted.
-    pub(crate) fn is_in_maintenance(&self) -> bool {
-        self.node.sequencer.maintenance() == Some(self.node.me.node_id)
+    /// Returns whether this node serves no moved consumers, because it is about to be restarted or is unfit.
+    pub(crate) fn declines_moved_readers(&self) -> bool {
+        let sequencer = &self.node.sequencer;
+        sequencer.maintenance() == Some(self.node.me.node_id) || sequencer.fitness.own().unfit.is_some()
+    }
+
+    /// Returns a receiver that wakes when the clients' connections are to be closed, because the disk stalls.
+    pub(crate) fn client_releases(&self) -> tokio::sync::watch::Receiver<()> {
+        self.node.sequencer.fitness.client_releases()
     }
 
     /// Returns the followers to which this leader may send consumers.
     pub(crate) fn fresh_followers(&self) -> Vec<u64> {
         let (freshness, now) = (&self.node.peers.freshness, Instant::now());
         let is_fresh = |it: &Member| it.matched.is_some_and(|index| freshness.takes_readers(it.node_id, index, now));
-        self.status().members.iter().filter(|it| it.voter && it.in_sync && is_fresh(it)).map(|it| it.node_id).collect()
+        let is_fit = |it: &Member| self.node.sequencer.fitness.reported(it.node_id).is_none_or(|it| it.unfit.is_none());
+        let members = self.status().members;
+        members.iter().filter(|it| it.voter && it.in_sync && is_fresh(it) && is_fit(it)).map(|it| it.node_id).collect()
     }
 
     /// Returns the last index that a consumer can have read from a follower of this leader.

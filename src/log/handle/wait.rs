@@ -67,7 +67,7 @@ impl Log {
 
     /// Returns whether this node serves as the leader, or knows another leader that is not gone.
     pub fn is_led(&self) -> bool {
-        let leader = self.node.raft.server_metrics().borrow_watched().current_leader;
+        let leader = self.node.sequencer.leader_known();
         if leader == Some(self.node.me.node_id) {
             return self.serving().is_some();
         }
@@ -78,15 +78,12 @@ impl Log {
     /// sees no change.
     pub async fn led_otherwise(&self, leader: u64, term: Term) {
         let mut metrics = self.node.raft.server_metrics();
-        loop {
-            {
-                let now = metrics.borrow_watched();
-                if (now.current_leader, Term(now.vote.leader_id.term)) != (Some(leader), term) {
-                    return;
-                }
-            }
-            if metrics.changed().await.is_err() {
-                return;
+        let mut heard = self.node.sequencer.fitness.leader_changes();
+        while self.node.sequencer.leader_and_term() == (Some(leader), term) {
+            tokio::select! {
+                biased;
+                changed = metrics.changed() => if changed.is_err() { return },
+                _ = heard.changed() => {}
             }
         }
     }

@@ -89,6 +89,6 @@ impl Peers {
     }
 
     fn leads(&self, metrics: &RaftMetrics) -> bool {
-        metrics.current_leader == Some(self.identity.node_id) && metrics.replication.is_some()
+        self.leader(metrics) == Some(self.identity.node_id) && metrics.replication.is_some()
     }
 }

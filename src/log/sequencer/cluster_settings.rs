@@ -17,6 +17,11 @@ pub(super) struct Followed {
 }
 
 impl Sequencer {
+    /// Reads the settings that were set for the whole cluster.
+    pub(in crate::log) fn read_configs<T>(&self, read: impl FnOnce(&Configs) -> T) -> T {
+        read(self.replica.read().configs())
+    }
+
     /// Lets the leader derive its settings again if anything that they depend on has changed. It runs before every
     /// decision, so a change is in effect by the time its client has the response.
     #[inline]

@@ -76,8 +76,17 @@ impl Sequencer {
         self.replica.read().awaited_term()
     }
 
-    /// Returns the leader that Raft knows.
+    /// Returns the newest leader that this node knows.
     pub fn leader_known(&self) -> Option<u64> {
-        self.running.get().and_then(|running| running.raft.server_metrics().borrow_watched().current_leader)
+        self.leader_and_term().0
+    }
+
+    /// Returns the newest leader that this node knows, with the term.
+    pub(in crate::log) fn leader_and_term(&self) -> (Option<u64>, Term) {
+        let Some(running) = self.running.get() else { return (None, Term::default()) };
+        let metrics = running.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let (leader, term) = self.fitness.newest_leader(metrics.current_leader, metrics.vote.leader_id.term);
+        (leader, Term(term))
     }
 }

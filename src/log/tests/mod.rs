@@ -41,7 +41,6 @@ mod send_order;
 mod space;
 mod standby;
 mod suite;
-mod unfit;
 
 use gate::GateDisk;
 use ports::{peer_address, peer_listener};

@@ -78,6 +78,13 @@ const UP_TO_F: &[Setting] = &[
         AtLeast(1),
         "The number of nodes: a topic that is created without a replication factor lists all voters.",
     ),
+    setting(
+        "default_leaders_preference",
+        String,
+        Some("none"),
+        Any,
+        "The racks whose nodes should lead: none, racks:A,B for any of them, or ordered_racks:A,B for the first possible.",
+    ),
     setting("delete.topic.enable", Boolean, Some("true"), Any, "Whether topics can be deleted."),
     setting(DEAD_LETTER_PREFIX, String, Some("dlq."), Any, "How a dead-letter topic's name begins. Empty allows any."),
     setting("fetch.max.bytes", Int, Some("57671680"), AtLeast(1024), "Size limit of a Fetch response."),

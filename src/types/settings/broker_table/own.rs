@@ -82,6 +82,13 @@ pub(super) const OWN: &[Setting] = &[
         "The addresses that the HTTP proxy names to its consumers, as --advertise-pandaproxy-addr gives them.",
     ),
     setting(
+        "katomic.leader.handover.enable",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether a leader hands over by itself, if it is unfit or another rack is preferred.",
+    ),
+    setting(
         "katomic.log.cache.bytes",
         Long,
         Some("67108864"),

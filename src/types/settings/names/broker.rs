@@ -326,7 +326,7 @@ pub(crate) const BROKER_NAMES: &[Row] = &[
     ),
     (
         "auto.leader.rebalance.enable leader.imbalance.* enable_leader_balancer leader_balancer_* core_balancing_*
-         default_leaders_preference partition_autobalancing_* enable_rack_awareness enable_auto_rebalance_on_node_add
+         partition_autobalancing_* enable_rack_awareness enable_auto_rebalance_on_node_add
          kafka_enable_partition_reassignment",
         Holds("one node leads every partition, and every node has a replica"),
     ),

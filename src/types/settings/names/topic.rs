@@ -15,7 +15,7 @@ pub(crate) const TOPIC_NAMES: &[Row] = &[
         Holds("records are stored and served in format 2, and never converted"),
     ),
     ("compaction.strategy", Needs("offset", "compaction keeps the record with the highest offset")),
-    ("redpanda.leaders.preference", Holds("one node leads every partition")),
+    ("redpanda.leaders.preference", Holds("one node leads every partition, as default_leaders_preference says")),
     (
         "redpanda.remote.recovery redpanda.remote.readreplica redpanda.cloud_topic.enabled",
         Needs(OFF, "there are no read replicas and no cloud topics, and `katomic restore` recovers whole clusters"),

@@ -1,1 +1,0 @@
-//! An unfit leader hands over.
