@@ -151,6 +151,16 @@ pub fn fresh_followers(log: &Log) -> Vec<u64> {
     log.fresh_followers()
 }
 
+/// Returns the ids and causes of the nodes that this one knows to be unfit.
+pub fn unfit_nodes(log: &Log) -> Vec<(u64, &'static str)> {
+    log.node.peers.report().unfit.iter().map(|node| (node.node_id, node.cause.label())).collect()
+}
+
+/// Returns whether this node leads although it is unfit, because its predecessor had the same cause.
+pub fn is_overloaded(log: &Log) -> bool {
+    log.node.peers.report().overloaded.is_some()
+}
+
 /// The kind of the frame that begins a standby's stream.
 pub const STANDBY_COPY: u8 = super::peers::message::STANDBY_COPY;
 /// The kind of the frame that asks for a standby.

@@ -1,7 +1,7 @@
 //! A node's disk: the product's `FaultyDisk`, with syncs that take time and a record of the batches that were synced.
 //!
 //! Only syncs of the write-ahead log take time. The segment writer syncs while it holds locks, where a simulated thread
-//! must not block.
+//! must not block. A sick disk therefore stops or slows that writer where it checks the free space.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,6 +25,10 @@ pub struct Behaviour {
     pub rng: Rng,
     /// The range of times that a sync of the log takes.
     pub sync_ms: (u64, u64),
+    /// Syncs of the log and checks of the free space do not return.
+    pub hangs: bool,
+    /// The time that a check of the free space takes.
+    pub check_ms: u64,
     /// Syncs do nothing.
     pub lies: bool,
     /// Every batch that was ever durable here.
@@ -60,6 +64,12 @@ pub fn content(disk: &FaultyDisk, path: &Path) -> Vec<u8> {
     bytes
 }
 
+fn wait_while_hung(behaviour: &Mutex<Behaviour>) {
+    while behaviour.lock().hangs {
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
 impl Disk for SlowDisk {
     fn open(&self, path: &Path, create: bool) -> io::Result<Arc<dyn File>> {
         let (inner, is_log) = (self.inner.open(path, create)?, path.starts_with(Path::new(DIR).join("log")));
@@ -84,6 +94,15 @@ impl Disk for SlowDisk {
         self.inner.sync_dir(path)
     }
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        // The archiver's tasks check too. In production they have a runtime of their own, and may block it.
+        if !thread::can_block() {
+            return self.inner.free_bytes(path);
+        }
+        wait_while_hung(&self.behaviour);
+        let check_ms = self.behaviour.lock().check_ms;
+        if check_ms > 0 {
+            thread::sleep(Duration::from_millis(check_ms));
+        }
         self.inner.free_bytes(path)
     }
 }
@@ -105,6 +124,9 @@ impl File for SlowFile {
         };
         if self.is_log && ms > 0 {
             thread::sleep(Duration::from_millis(ms));
+        }
+        if self.is_log {
+            wait_while_hung(&self.behaviour);
         }
         if !lies {
             self.inner.sync_data()?;

@@ -4,12 +4,26 @@
 //! Each fault ends after a while, and [`Fault::Peace`] ends them all. They may take the majority away, so progress is
 //! only checked afterwards. `lasting` has the faults during which writes must go on.
 
+use katomic::config::limits::FREE_BYTES_MIN;
+
 use super::node::NodeId;
 use super::store;
 use super::world::{Event, World};
 
 /// How far a wall clock may be off.
 const WALL_STEP_MS: i64 = 3_600_000;
+
+/// What makes a node unfit while its process keeps running.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sickness {
+    HungDisk,
+    /// The segment writer takes 1.5 s for each turn. The log is as fast as before.
+    SlowSegments,
+    /// Another program has used all but the minimum of free space.
+    FullDisk,
+    /// The process runs for 20 ms of every 200.
+    StarvedCpu,
+}
 
 /// One fault, or its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +63,8 @@ pub enum Fault {
     Transfer(NodeId, Option<NodeId>),
     /// Syncs become slow, or fast again.
     Slow(NodeId, bool),
+    /// The node gets this sickness instead of any other, or recovers.
+    Sick(NodeId, Option<Sickness>),
     /// A client's process dies and starts again.
     RestartClient(usize),
     /// Draws the next fault of the object store.
@@ -109,11 +125,25 @@ pub fn strike(world: &mut World, fault: Fault) {
         Fault::Slow(node, slow) => {
             world.places[node].behaviour.lock().sync_ms = if slow { (5, 400) } else { world.setup.sync_ms() };
         }
+        Fault::Sick(node, sickness) => sicken(world, node, sickness),
         Fault::RestartClient(client) => world.restart_client(client),
         Fault::NextInStore => store::next_fault(world),
         Fault::EndInStore(number) => world.store.iter().for_each(|store| store.end_fault(number)),
         Fault::Peace => peace(world),
     }
+}
+
+fn sicken(world: &mut World, node: NodeId, sickness: Option<Sickness>) {
+    let place = &mut world.places[node];
+    if sickness == Some(Sickness::FullDisk) {
+        place.disk.set_capacity(FREE_BYTES_MIN);
+    } else if place.sickness == Some(Sickness::FullDisk) {
+        place.disk.set_capacity(u64::MAX);
+    }
+    place.sickness = sickness;
+    let mut behaviour = place.behaviour.lock();
+    behaviour.hangs = sickness == Some(Sickness::HungDisk);
+    behaviour.check_ms = if sickness == Some(Sickness::SlowSegments) { 1_500 } else { 0 };
 }
 
 fn peace(world: &mut World) {
@@ -128,6 +158,7 @@ fn peace(world: &mut World) {
             world.crash(node);
         }
         strike(world, Fault::Slow(node, false));
+        sicken(world, node, None);
         world.start(node);
     }
 }

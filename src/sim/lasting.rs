@@ -8,10 +8,10 @@ use katomic::log::cluster::membership::Changed;
 use katomic::log::simulation;
 
 use super::disk::{self, DIR};
-use super::faults::{Fault, strike};
+use super::faults::{Fault, Sickness, strike};
 use super::invariants::everything_ends::has_everything;
 use super::node::NodeId;
-use super::records::batch;
+use super::records::{batch, padded};
 use super::trace;
 use super::world::{PROBE, Staging, World, address};
 
@@ -19,6 +19,10 @@ use super::world::{PROBE, Staging, World, address};
 const WRITE_WITHIN_MS: u64 = 10_000;
 /// How long a node may take to catch up or to be repaired.
 const REPAIR_WITHIN_MS: u64 = 30_000;
+/// How long writes may be slow under a starved leader.
+const STARVED_WITHIN_MS: u64 = 20_000;
+const BULK_BATCHES: usize = 12;
+const BULK_BATCH_BYTES: usize = 140_000;
 
 /// A fault, and the numbers of nodes that it is played with.
 pub struct Lasting {
@@ -28,7 +32,7 @@ pub struct Lasting {
 }
 
 /// Every lasting fault.
-pub const ALL: [Lasting; 8] = [
+pub const ALL: [Lasting; 11] = [
     Lasting { name: "latency", nodes: &[3, 5], play: latency },
     Lasting { name: "partial partition", nodes: &[5], play: partial_partition },
     Lasting { name: "slow syncs", nodes: &[3, 5], play: slow_syncs },
@@ -37,16 +41,24 @@ pub const ALL: [Lasting; 8] = [
     Lasting { name: "flipped bit", nodes: &[3], play: flipped_bit },
     Lasting { name: "lost minority", nodes: &[3, 5], play: lost_minority },
     Lasting { name: "dying leaders", nodes: &[3, 5], play: dying_leaders },
+    Lasting { name: "hung disk", nodes: &[3, 5], play: |world| sick_node(world, Sickness::HungDisk) },
+    Lasting { name: "full disk", nodes: &[3, 5], play: |world| sick_node(world, Sickness::FullDisk) },
+    Lasting { name: "starved CPU", nodes: &[3, 5], play: |world| sick_node(world, Sickness::StarvedCpu) },
 ];
 
 /// Produces one batch through whichever node leads, and panics unless it is acknowledged in time.
-fn must_write(world: &mut World, within_ms: u64) {
+pub fn must_write(world: &mut World, within_ms: u64) {
+    must_write_bytes(world, 0, within_ms);
+}
+
+/// Does what [`must_write`] does, with a batch that is `padding` bytes larger.
+fn must_write_bytes(world: &mut World, padding: usize, within_ms: u64) {
     let (deadline_us, to) = (world.now_us + within_ms * 1_000, world.partition("out", 0));
     while world.now_us < deadline_us {
         if let Some(serving @ (_, node)) = world.serving() {
             let number = world.batch_number();
             world.oracle.sent(number, None, None);
-            let batches = vec![(to, batch(None, -1, 1, false, number))];
+            let batches = vec![(to, padded(&batch(None, -1, 1, false, number), padding))];
             let produce =
                 Produce { version: 9, transactional_id: None, batches, keys: Default::default(), refused: None };
             let conn = world.open(PROBE, node);
@@ -61,6 +73,28 @@ fn must_write(world: &mut World, within_ms: u64) {
         world.run_ms(20);
     }
     panic!("no progress: no write was acknowledged in {within_ms} ms; {}", world.describe());
+}
+
+/// Produces more than a segment writer may have unwritten, so that one that has stopped holds the last batches back.
+pub fn must_write_bulk(world: &mut World, within_ms: u64) {
+    let deadline_us = world.now_us + within_ms * 1_000;
+    for _ in 0..BULK_BATCHES {
+        must_write_bytes(world, BULK_BATCH_BYTES, deadline_us.saturating_sub(world.now_us) / 1_000);
+    }
+}
+
+/// Reads a partition's oldest records from the files of whichever node leads. A hung disk returns none.
+pub fn must_read_old_records(world: &mut World, within_ms: u64) {
+    let at = world.partition("out", 0);
+    let has_read = world.poll_until(within_ms, |world| {
+        let leader = world.serving().map(|(_, node)| node).filter(|node| !world.places[*node].behaviour.lock().hangs);
+        let oldest = leader.and_then(|node| {
+            let from = world.places[node].node.as_ref()?.stability(at)?.log_start_offset;
+            world.read(node, at, from, 1)
+        });
+        oldest.is_some_and(|records| !records.is_empty())
+    });
+    assert!(has_read, "no progress: no old record was read in {within_ms} ms; {}", world.describe());
 }
 
 /// Demands writes before and after a time in which only heartbeats flow.
@@ -127,6 +161,30 @@ fn dying_leaders(world: &mut World) {
             assert!(!is_protected || standby.lost + standby.aborts == 0, "one crash lost a transaction: {standby:?}");
         }
     }
+}
+
+/// One node is sick, most often the leader. Small writes, bulk and reads of old records go on, no transaction is lost,
+/// and the leader changes only if it is the sick node. Afterwards the node catches up.
+fn sick_node(world: &mut World, sickness: Sickness) {
+    let roles = roles(world);
+    let sick = roles[usize::from(world.rng.chance(300))];
+    let before = world.serving();
+    let within_ms = if sickness == Sickness::StarvedCpu { STARVED_WITHIN_MS } else { WRITE_WITHIN_MS };
+    let deadline_us = world.now_us + within_ms * 1_000;
+    let left_ms = |world: &World| deadline_us.saturating_sub(world.now_us) / 1_000;
+    strike(world, Fault::Sick(sick, Some(sickness)));
+    must_write(world, within_ms);
+    must_write_bulk(world, left_ms(world));
+    must_read_old_records(world, left_ms(world));
+    let is_relieved = world.poll_until(left_ms(world), |world| world.serving().is_some_and(|(_, node)| node != sick));
+    assert!(is_relieved, "node {sick} still leads with {sickness:?}: {}", world.describe());
+    must_keep_writing(world, 1_000);
+    assert!(sick == roles[0] || world.serving() == before, "a sick follower changed the leader");
+    for standby in world.nodes().filter_map(|node| world.with(node, simulation::standby)) {
+        assert!(standby.lost + standby.aborts == 0, "a handover lost a transaction: {standby:?}");
+    }
+    strike(world, Fault::Sick(sick, None));
+    must_catch_up(world, sick);
 }
 
 /// Of five nodes one is dead, and the leader reaches only one follower. That one and the other two are a majority.

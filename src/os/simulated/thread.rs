@@ -71,6 +71,11 @@ pub fn sleep(duration: Duration) {
     wait(tokio::time::sleep(duration));
 }
 
+/// Returns whether the caller is a simulated thread, and not an async task.
+pub fn can_block() -> bool {
+    RUNNING.with_borrow(Option::is_some)
+}
+
 /// Identifies a thread, like `std::thread::Thread`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Identity(Option<tokio::task::Id>);

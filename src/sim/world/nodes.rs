@@ -15,7 +15,7 @@ use katomic::types::{TopicId, TopicPartition};
 use parking_lot::Mutex;
 
 use super::super::disk::{self, Behaviour, DIR, SlowDisk};
-use super::super::faults::Fault;
+use super::super::faults::{Fault, Sickness};
 use super::super::invariants::{commit_ring, durable_majority, reads, stale_leader};
 use super::super::mutants::Mutant;
 use super::super::network::ConnId;
@@ -27,6 +27,8 @@ use super::{Event, Setup, Staging, World};
 
 /// The wall clock at the start of the world.
 const WALL_MS: i64 = 1_700_000_000_000;
+/// The period in which a starved process gets its share of the CPU.
+const CPU_PERIOD_US: u64 = 200_000;
 
 /// A machine, whose node may be running.
 pub struct Place {
@@ -40,6 +42,7 @@ pub struct Place {
     wall_offset_ms: i64,
     /// When a paused process continues. 0 once it has.
     pub paused_until_us: u64,
+    pub sickness: Option<Sickness>,
     /// A fault of its disk is pending, so the node may fail.
     pub may_fail: bool,
     /// Why its last process exited, if it failed.
@@ -52,7 +55,8 @@ pub struct Place {
 impl Place {
     pub fn new(setup: &Setup, rng: &mut Rng) -> Self {
         let (lies, synced) = (setup.mutant == Mutant::AcksBeforeSync, Default::default());
-        let behaviour = Behaviour { rng: Rng::new(rng.next()), sync_ms: setup.sync_ms(), lies, synced };
+        let sync_ms = setup.sync_ms();
+        let behaviour = Behaviour { rng: Rng::new(rng.next()), sync_ms, hangs: false, check_ms: 0, lies, synced };
         Self {
             node: None,
             disk: FaultyDisk::new(rng.next()),
@@ -61,6 +65,7 @@ impl Place {
             rate: if setup.rough { rng.between(990, 1_010) } else { 1_000 },
             wall_offset_ms: 0,
             paused_until_us: 0,
+            sickness: None,
             may_fail: false,
             failure: None,
             may_stand: true,
@@ -180,6 +185,10 @@ impl World {
     /// Lets a node run for the millisecond that begins now.
     pub(super) fn run_node(&mut self, node: NodeId) {
         let place = &mut self.places[node];
+        let is_starved = place.sickness == Some(Sickness::StarvedCpu);
+        if is_starved && place.node.is_some() && self.now_us % CPU_PERIOD_US >= CPU_PERIOD_US / 10 {
+            place.paused_until_us = place.paused_until_us.max((self.now_us + 1).next_multiple_of(CPU_PERIOD_US));
+        }
         let Some(running) = place.node.as_mut().filter(|_| place.paused_until_us <= self.now_us) else { return };
         let age = |at_us: u64| Duration::from_millis((at_us - running.started_us) * place.rate / 1_000_000);
         let (begin, end, served) = (age(self.now_us), age(self.now_us + 1_000), running.serving);
