@@ -1,6 +1,7 @@
 //! A cluster of three nodes.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{self as m, TopicName};
@@ -31,12 +32,21 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the nodes and waits until each serves. Returns `None` if `BOOTSTRAP` is set.
     pub fn start(settings: &[&str]) -> Option<Self> {
+        Self::start_from(|_| Node::serve(), settings)
+    }
+
+    /// Starts nodes on which [`Machine::hang_disk`] works. Returns `None` if `BOOTSTRAP` is set.
+    pub fn start_hangable(settings: &[&str]) -> Option<Self> {
+        Self::start_from(|dir| Node::serve().env("LD_PRELOAD", super::sickness::hanging_library(dir)), settings)
+    }
+
+    fn start_from(node: impl FnOnce(&Path) -> Node, settings: &[&str]) -> Option<Self> {
         if is_foreign() {
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
         let nodes = [1, 2, 3].map(|node| Machine::within(&dir, node));
-        let mut cluster = Self { nodes, template: Node::serve().settings(settings), _dir: dir };
+        let mut cluster = Self { nodes, template: node(dir.path()).settings(settings), _dir: dir };
         (1..=3).for_each(|node| cluster.restart(node, &[]));
         cluster.await_leader();
         // A node that still replays its log refuses what an operator asks of it.

@@ -7,6 +7,7 @@ mod files;
 pub mod http;
 mod machine;
 mod node;
+mod sickness;
 
 use std::time::{Duration, Instant};
 
