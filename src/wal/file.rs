@@ -60,9 +60,11 @@ impl LogFile {
         }
         let (bytes, crc) = header.encode();
         file.write_all_at(&[&bytes], 0)?;
-        file.sync_data()?;
+        // The errors lose their kind: the caller repeats this after StorageFull, and a failed sync is final.
+        let unsynced = |error| io::Error::other(format!("cannot sync {}: {error}", path.display()));
+        file.sync_data().map_err(unsynced)?;
         disk.rename(&unnamed, &path)?;
-        disk.sync_dir(dir)?;
+        disk.sync_dir(dir).map_err(unsynced)?;
         let filled_to = file.len()?;
         Ok((Self::new(path, file, header, filled_to), crc))
     }

@@ -255,6 +255,16 @@ impl Wal {
         self.handle.shared.enqueue(Action::Purge(index, log_id), done);
     }
 
+    /// Makes a write that finds no space wait for some, instead of failing the log. Closing the log ends the wait.
+    pub(crate) fn wait_for_space(&self) {
+        self.handle.shared.waits_for_space.store(true, Ordering::Relaxed);
+    }
+
+    /// Starts a new file, so that a purge can free the present one. Does nothing if that is nearly empty.
+    pub(crate) fn roll(&self) {
+        self.handle.shared.enqueue(Action::Roll, Box::new(|_| ()));
+    }
+
     /// Reads the entries in `from..to`. Stops at about `bytes_max`, but always returns the first entry.
     ///
     /// Entries that are still queued are not found, so the caller must cache them.

@@ -1,7 +1,7 @@
 //! The queue from callers to the writer thread, in call order, and the writer's shared state.
 
 use std::io;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ use crate::types::LogIndex;
 /// How long a committed marker waits for a group before it is written alone. The marker is only a hint for how far the
 /// next start can apply the log, so a late one is harmless.
 const COMMITTED_DELAY: Duration = Duration::from_millis(50);
+/// The pause before a write that found no space is repeated.
+const SPACE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What an operation writes.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(super) enum Action {
     /// Removes entries from this index on.
     TruncateFrom(LogIndex),
     Purge(LogIndex, Bytes),
+    /// Starts a new file, if that lets a purge free space.
+    Roll,
 }
 
 /// A queued operation.
@@ -66,6 +70,8 @@ pub(super) struct Shared {
     pub bytes: AtomicU64,
     pub files_bytes: AtomicU64,
     pub spares: Spares,
+    /// See [`Wal::wait_for_space`](super::Wal::wait_for_space).
+    pub waits_for_space: AtomicBool,
 }
 
 impl Shared {
@@ -82,6 +88,7 @@ impl Shared {
             bytes: AtomicU64::new(0),
             files_bytes: AtomicU64::new(0),
             spares,
+            waits_for_space: AtomicBool::new(false),
         }
     }
 
@@ -141,6 +148,25 @@ impl Shared {
                 waited = self.wake.wait_for(&mut queue, COMMITTED_DELAY).timed_out();
             }
             queue.sleep = Sleep::No;
+        }
+    }
+
+    /// Repeats a write while the disk is full, if the log waits for space and is not closing. A write names its
+    /// position, so repeating a partial one is harmless. Never pass a sync.
+    pub fn retry_no_space<T>(&self, mut write: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let is_no_space = |kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        let may_wait = || self.waits_for_space.load(Ordering::Relaxed) && !self.queue.lock().closing;
+        let mut has_waited = false;
+        loop {
+            match write() {
+                Err(error) if is_no_space(error.kind()) && may_wait() => {
+                    if !std::mem::replace(&mut has_waited, true) {
+                        tracing::warn!(%error, "no space is left for the log; it waits until some is freed");
+                    }
+                    crate::os::thread::sleep(SPACE_INTERVAL);
+                }
+                result => return result,
+            }
         }
     }
 

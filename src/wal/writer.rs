@@ -33,6 +33,9 @@ const LARGE_GROUP_BYTES: u64 = 32 << 10;
 /// thread, in parallel with the next sync.
 const SMALL_GROUP_ENTRIES_MAX: u64 = 16;
 
+/// A file is sealed early only if it exceeds a new one by this much, and the disk has this much beyond a new one.
+const EARLY_ROLL_BYTES_MIN: u64 = 1 << 20;
+
 /// A piece of the next vectored write.
 enum Part {
     /// Frame headers: the bytes of `FrameBatch::heads` from the end of the previous such part up to this position.
@@ -207,6 +210,11 @@ impl Writer {
                 self.batch.changes.push(IndexUpdate::Purge(index));
                 Ok(())
             }
+            Action::Roll => {
+                let bytes_min = self.options.prefill_bytes + EARLY_ROLL_BYTES_MIN;
+                let has_space = || self.disk.free_bytes(&self.options.dir).is_ok_and(|free| free >= bytes_min);
+                if self.active.filled_to() >= bytes_min && has_space() { self.roll() } else { Ok(()) }
+            }
         }
     }
 
@@ -263,7 +271,8 @@ impl Writer {
                 Part::Payload(bytes) => slices.push(bytes),
             }
         }
-        self.last_block.append(&self.active, &slices, self.written_to, self.options.file_bytes_max)?;
+        let append = || self.last_block.append(&self.active, &slices, self.written_to, self.options.file_bytes_max);
+        self.shared.retry_no_space(append)?;
         let bytes = self.position - self.written_to;
         self.shared.bytes.fetch_add(bytes, Ordering::Relaxed);
         if !self.batch.changes.is_empty() {
@@ -315,7 +324,9 @@ impl Writer {
             previous_crc: self.crc,
             carried: self.carried.clone(),
         };
-        let (file, crc) = LogFile::create(&*self.disk, &self.options.dir, &header, self.shared.spares.take())?;
+        let mut spare = self.shared.spares.take();
+        let create = || LogFile::create(&*self.disk, &self.options.dir, &header, spare.take());
+        let (file, crc) = self.shared.retry_no_space(create)?;
         if let Some((file, len)) = self.files.back_mut() {
             *len = file.filled_to();
         }
