@@ -28,6 +28,7 @@ impl Segments {
     /// it need not be written again.
     pub(crate) fn apply_stored(&self, index: LogIndex, term: Term, effects: &Effects, stored: &[Bytes]) {
         self.shared.damage.note_term(term);
+        self.shared.space.note_metadata(stored.first().map_or(0, Bytes::len));
         let (stages, epoch) = (&effects.stages, term.leader_epoch());
         let mut jobs = Vec::with_capacity(effects.appended.len() + stages.spilled.len());
         for (topic, name, partitions) in &effects.created {

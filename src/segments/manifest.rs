@@ -177,6 +177,17 @@ pub(super) fn write_to(
     checkpoint: &Checkpoint,
     received: bool,
 ) -> io::Result<u64> {
+    write_if(file, manifest, checkpoint, received, |_| Ok(()))
+}
+
+/// Does what [`write_to`] does, if `admit` accepts the length.
+fn write_if(
+    file: &dyn File,
+    manifest: &Manifest,
+    checkpoint: &Checkpoint,
+    received: bool,
+    admit: impl FnOnce(u64) -> io::Result<()>,
+) -> io::Result<u64> {
     let tables = Tables { applied: checkpoint.applied, received, manifest };
     let encodes = "plain data without maps encodes into a growing vector";
     let mut tables = postcard::to_stdvec(&tables).expect(encodes);
@@ -208,6 +219,7 @@ pub(super) fn write_to(
     }
     file.set_len(0)?;
     let len: usize = slices.iter().map(|slice| slice.len()).sum();
+    admit(len as u64)?;
     for position in (0..len).step_by(PIECE_BYTES) {
         if position > 0 {
             file.write_back()?;
@@ -219,11 +231,13 @@ pub(super) fn write_to(
     Ok(len as u64)
 }
 
-/// Writes a manifest and durably makes it the current one. Returns the open file and its length.
+/// Writes a manifest and durably makes it the current one. Returns the open file and its length, which it also
+/// passes to `sized` before it writes. A manifest that does not fit takes no space, not even for a moment.
 pub(super) fn write(
     files: &Files,
     manifest: &Manifest,
     checkpoint: &Checkpoint,
+    sized: impl FnOnce(u64),
 ) -> Result<(Arc<dyn File>, u64), WriteError> {
     let (path, temporary) = (files.dir().join(NAME), files.dir().join(TEMPORARY_NAME));
     let error = |path: &Path, sync| {
@@ -231,10 +245,17 @@ pub(super) fn write(
         move |source| WriteError { path, source, sync }
     };
     let disk = files.disk();
-    let file = disk.open(&temporary, true).map_err(error(&temporary, false))?;
-    let len = write_to(&*file, manifest, checkpoint, false).map_err(error(&temporary, false))?;
-    file.sync_data().map_err(error(&temporary, true))?;
-    disk.rename(&temporary, &path).map_err(error(&path, false))?;
+    let admit = |len| {
+        sized(len);
+        if disk.free_bytes(files.dir())? < len { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+    };
+    let replace = || {
+        let file = disk.open(&temporary, true).map_err(error(&temporary, false))?;
+        let len = write_if(&*file, manifest, checkpoint, false, admit).map_err(error(&temporary, false))?;
+        file.sync_data().map_err(error(&temporary, true))?;
+        disk.rename(&temporary, &path).map_err(error(&path, false)).map(|()| (file, len))
+    };
+    let (file, len) = replace().inspect_err(|_| drop(disk.remove_file(&temporary)))?;
     disk.sync_dir(files.dir()).map_err(error(files.dir(), true))?;
     Ok((file, len))
 }

@@ -66,6 +66,7 @@ use shared::compactor::Compactor;
 use shared::damage::Damage;
 pub use shared::received::{Installed, OnInstalled, Staged};
 use shared::scrub::Scrub;
+use shared::space::Space;
 pub use shared::transfers::Offer;
 use shared::transfers::Transfers;
 use shared::{Closer, Shared};
@@ -125,6 +126,8 @@ impl Segments {
         let files = Files::new(disk_calls.watch(disk), dir.clone(), open_files_max);
         let recovered = recovery::recover(&files)?;
         let applied = recovered.checkpoint.as_ref().and_then(|checkpoint| checkpoint.applied);
+        let free_bytes_min = free_bytes_min.max(FREE_BYTES_MIN);
+        let manifest_bytes = recovered.manifest.as_ref().map_or(0, |(offer, _)| offer.manifest_bytes);
         let shared = Arc::new(Shared {
             files,
             disk_calls,
@@ -140,7 +143,8 @@ impl Segments {
             has_new_evictions: AtomicBool::new(false),
             aborted_rows: AtomicUsize::new(recovered.partitions.values().map(|it| it.aborted_rows()).sum()),
             tail_bytes_max,
-            free_bytes_min: free_bytes_min.max(FREE_BYTES_MIN),
+            free_bytes_min,
+            space: Space::new(free_bytes_min, manifest_bytes),
         });
         if let Some((offer, manifest)) = recovered.manifest {
             shared.damage.note_term(offer.term);
@@ -294,7 +298,7 @@ impl Segments {
         self.shared.queue.is_nearly_behind()
     }
 
-    /// Returns the free space below which records are refused.
+    /// Returns `katomic.disk.free.bytes.min`.
     pub(crate) fn min_free_bytes(&self) -> u64 {
         self.shared.free_bytes_min
     }

@@ -10,6 +10,7 @@
 mod file;
 pub(super) mod offline;
 mod references;
+mod shrink;
 mod store;
 
 use std::any::Any;

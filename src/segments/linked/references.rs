@@ -10,6 +10,9 @@ use parking_lot::RwLock;
 
 use crate::disk::{Disk, File};
 
+/// The value of [`Source::len`] until the Raft log is known to have purged the file.
+pub(super) const UNKNOWN_LEN: u64 = u64::MAX;
+
 /// How a linked file is opened.
 #[derive(Debug)]
 pub(super) enum Opener {
@@ -26,6 +29,8 @@ pub(super) struct Source {
     pub path: PathBuf,
     /// The size up to which the log may have grown the file.
     pub file_bytes_max: u64,
+    /// Its length, once this is its only name.
+    pub len: AtomicU64,
     /// The bytes that the references of existing segments cover.
     used_bytes: AtomicU64,
     /// The stored list of its references must be written again before the next manifest.
@@ -40,6 +45,7 @@ impl Source {
             opener,
             path,
             file_bytes_max,
+            len: UNKNOWN_LEN.into(),
             used_bytes: 0.into(),
             is_changed: false.into(),
             is_unreadable: false.into(),

@@ -151,8 +151,11 @@ impl Linked {
             file.set_len(0)?;
             file.write_all_at(&[HEAD, &crc32c(&body).to_le_bytes(), &body], 0).map(|()| file)
         };
-        write().map_err(|error| failed(error, false))?.sync_data().map_err(|error| failed(error, true))?;
-        self.disk.rename(&temporary, &path(&self.dir, number, LIST)).map_err(|error| failed(error, false))
+        let replace = || {
+            write().map_err(|error| failed(error, false))?.sync_data().map_err(|error| failed(error, true))?;
+            self.disk.rename(&temporary, &path(&self.dir, number, LIST)).map_err(|error| failed(error, false))
+        };
+        replace().inspect_err(|_| drop(self.disk.remove_file(&temporary)))
     }
 
     /// Removes one linked file that no reference and no reader holds. Returns whether there was one. Freeing a large

@@ -194,7 +194,7 @@ impl<'a> Reading<'a> {
         let mut walk = self.walk_to(from)?;
         let found_at = walk.place().position;
         verify_while(&mut walk, |next| next.is_filler() && next.base < until, &mut Verified::default())?;
-        let may_be_empty = self.rules.has_gaps || walk.place().position > found_at;
+        let may_be_empty = self.rules.has_gaps || walk.place().position > found_at || from < self.segment.base;
         let first = match walk.peek()? {
             Some(first) if first.base < until => first,
             // Compaction removed all records in the range, or it has only fillers.

@@ -4,6 +4,7 @@ pub(super) mod compactor;
 pub(super) mod damage;
 pub(super) mod received;
 pub(super) mod scrub;
+pub(super) mod space;
 pub(super) mod transfers;
 
 use std::collections::HashMap;
@@ -24,6 +25,7 @@ use crate::types::TopicPartition;
 use compactor::Compactor;
 use damage::Damage;
 use scrub::Scrub;
+use space::Space;
 use transfers::Transfers;
 
 /// What the handles, the readers and the writer thread share.
@@ -47,6 +49,7 @@ pub(super) struct Shared {
     pub aborted_rows: AtomicUsize,
     pub tail_bytes_max: usize,
     pub free_bytes_min: u64,
+    pub space: Space,
 }
 
 /// Ends the threads when the last handle is dropped without [`Segments::close`].

@@ -113,6 +113,11 @@ impl Transfers {
         }
     }
 
+    /// Ends the holds for other nodes that were not used within `idle`.
+    pub fn release_idle(&self, now: Instant, idle: Duration) {
+        self.state.lock().held.retain(|held| !held.is_for_peer || now.duration_since(held.used) < idle);
+    }
+
     /// Returns the oldest held checkpoint. Files that it may list must not be removed.
     pub fn least(&self, now: Instant) -> Option<LogIndex> {
         let mut state = self.state.lock();

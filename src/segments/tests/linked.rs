@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use super::repair::others;
+use super::space::leave_free;
 use super::transfer::{catch_up, install, receive};
 use super::*;
+use crate::config::limits::FREE_BYTES_MIN;
 use crate::segments::linked::BATCH_BYTES_MIN;
+use crate::testing::until;
 use crate::wal::{Frame, Wal, WalOptions};
 
 const LINKED: &str = "/segments/@linked";
@@ -138,9 +141,7 @@ fn batches_linked_from_the_wal_are_written_once_and_survive_wal_purge_and_reuse(
     assert_eq!(node.links().len(), 3);
     assert!(node.own_bytes() < 12 * 300, "only headers and small batches");
     // Enough small entries to roll twice, into any spare file.
-    crate::testing::until("the purged files are gone", || {
-        node.world.disk.open(Path::new("/log/0000000000000002.wal"), false).is_err()
-    });
+    until("the purged files are gone", || node.world.disk.open(Path::new("/log/0000000000000002.wal"), false).is_err());
     for number in 0..12 {
         let appended = vec![node.world.appended(partition(1, 0), opaque(1, 200_000, number))];
         assert!(node.commit(Effects { appended, ..Effects::default() }));
@@ -218,12 +219,112 @@ fn batches_of_a_mostly_unused_linked_wal_file_are_copied_to_segments_when_there_
     let mut node = Node::new(1);
     assert!(node.produce(0..12, |number| i32::from(number == 0 || number >= 5)));
     node.world.disk.set_capacity(FREE_BYTES_MIN);
-    assert!(node.trim_all(0) && node.checkpoint() && node.settle());
+    // The log keeps its files, so they cannot be shortened in steps either.
+    assert!(node.trim_all(0) && node.world.checkpoint().is_ok() && node.settle());
     assert_eq!(node.links().len(), 3);
     node.world.disk.set_capacity(u64::MAX);
     node.assert_intact();
     assert_eq!(node.links().len(), 2, "the first file had one batch left, and the second three");
     node.crash().assert_intact();
+}
+
+/// Returns a node with two purged log files. Three of each four batches in them are for partition 1.
+fn node_with_shared_log_files(seed: u64) -> Node {
+    let mut node = Node::new(seed);
+    assert!(node.produce(0..8, |number| i32::from(number % 4 != 0)));
+    node.wal.roll();
+    assert!(node.checkpoint());
+    until("the purged files are gone", || node.world.disk.list(Path::new("/log")).unwrap().len() == 1);
+    node
+}
+
+impl Node {
+    fn linked_bytes(&self) -> u64 {
+        self.links().iter().map(|link| self.world.disk.open(link, false).unwrap().len().unwrap()).sum()
+    }
+
+    /// Leaves less free space than the batches of a linked file and the minimum take.
+    fn fill_disk(&self) {
+        leave_free(&self.world.disk, 4 << 20);
+        until("the disk is full", || self.world.segments.is_out_of_space());
+    }
+}
+
+#[test]
+fn a_full_disk_gets_back_the_space_of_deleted_batches_in_linked_files_that_are_mostly_in_use() {
+    let mut node = node_with_shared_log_files(1);
+    let before = node.linked_bytes();
+    node.fill_disk();
+    assert!(node.settle());
+    assert_eq!(node.linked_bytes(), before, "nothing is deleted yet");
+    assert!(node.trim_all(0) && node.checkpoint() && node.settle());
+    assert_eq!(node.linked_bytes(), 0);
+    node.assert_intact();
+    node.crash().assert_intact();
+}
+
+#[test]
+fn a_linked_file_is_shortened_only_after_the_last_reader_of_its_deleted_batches() {
+    let mut node = node_with_shared_log_files(1);
+    let name = format::segment::SegmentName::appended(0);
+    let of = node.world.segments.shared.table.read()[&partition(1, 0)].clone();
+    let reader = node.world.segments.shared.files.open(&of, name, format::segment::Kind::Log, false).unwrap();
+    let expected = node.world.expected_bytes(partition(1, 0), node.world.last_index());
+    node.fill_disk();
+    assert!(node.trim_all(0) && node.checkpoint() && node.settle());
+    let mut read = vec![0; expected.len()];
+    assert!(reader.read_at(&mut read, 0).unwrap() == read.len() && read == expected);
+    drop(reader);
+    assert!(node.settle());
+    assert_eq!(node.linked_bytes(), 0);
+}
+
+#[test]
+fn a_power_cut_while_a_linked_file_is_shortened_loses_nothing() {
+    let mut node = node_with_shared_log_files(1);
+    assert!(node.trim_all(0) && node.checkpoint() && node.settle());
+    let (before, mut partly) = (node.linked_bytes(), 0);
+    // Each start continues where the last cut has left the files.
+    for step in 1.. {
+        node.world.disk.cut_power_in(step);
+        node.world.disk.set_capacity(FREE_BYTES_MIN);
+        let segments = node.world.segments.clone();
+        until("the disk is full or off", || segments.is_out_of_space() || segments.failure().is_some());
+        node.settle();
+        node.world.disk.set_capacity(u64::MAX);
+        node = node.crash();
+        node.assert_intact();
+        match node.linked_bytes() {
+            0 => return assert!(partly > 0),
+            left => partly += u32::from(left < before),
+        }
+    }
+}
+
+#[test]
+fn a_list_of_references_that_finds_no_space_leaves_no_temporary_file() {
+    let mut node = Node::new(1);
+    assert!(node.produce(0..1, |_| 0) && node.settle());
+    leave_free(&node.world.disk, 10);
+    assert!(node.world.checkpoint().is_err());
+    assert_eq!(node.world.disk.list(Path::new(LINKED)).unwrap().len(), 1, "only the link");
+    assert_eq!(node.world.segments.failure(), None);
+}
+
+#[test]
+fn a_checkpoint_transfer_to_a_nearly_full_disk_extends_a_segment_with_holes_in_place() {
+    let (mut source, mut target) = (Node::new(1), Node::new(2));
+    assert!(source.produce(0..3, |_| 0) && source.checkpoint());
+    assert!(target.produce(0..2, |_| 0) && target.checkpoint());
+    leave_free(&target.world.disk, FREE_BYTES_MIN + 300_000);
+    let (staged, progress) = receive(&source.world, &target.world);
+    assert!(progress.pulled < 300_000, "{progress:?}");
+    install(&mut target.world, staged).unwrap();
+    catch_up(&source.world, &mut target.world, source.world.log.len());
+    target.assert_intact();
+    let disk = target.world.disk.crash();
+    let (segments, _) = Segments::open(Arc::new(disk.clone()), options()).unwrap();
+    World { disk, segments, ..target.world }.assert_reads_as_expected();
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod space;
 mod staged;
 mod time;
 mod transfer;
+mod transfer_space;
 mod trim;
 mod uncached;
 

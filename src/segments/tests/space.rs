@@ -4,6 +4,68 @@ use super::*;
 use crate::config::limits::FREE_BYTES_MIN;
 use crate::testing::{PATIENCE, until};
 
+/// Sets the capacity of a disk so that this much is free.
+pub(super) fn leave_free(disk: &FaultyDisk, bytes: u64) {
+    disk.set_capacity(u64::MAX);
+    disk.set_capacity(u64::MAX - disk.free_bytes(Path::new(DIR)).unwrap() + bytes);
+}
+
+fn checkpoint_with_state(world: &World, bytes: usize) -> Result<(), SegmentError> {
+    let (done, waiting) = mpsc::channel();
+    let applied = Some((world.last_index(), term_at(world.last_index())));
+    let on_done = Box::new(move |result| done.send(result).unwrap());
+    world.segments.checkpoint(applied, Bytes::new(), Box::new(move || Ok(vec![0; bytes])), on_done);
+    waiting.recv().unwrap()
+}
+
+#[test]
+fn the_minimum_free_space_grows_with_the_checkpoint_also_before_it_is_written_and_after_a_restart() {
+    let mut world = World::new(1);
+    world.create(1, "topic", 1);
+    leave_free(&world.disk, FREE_BYTES_MIN + (1 << 20));
+    until("the disk is looked at", || world.segments.room_bytes() == 1 << 20);
+    let metadata = Bytes::from(vec![0; 10 << 20]);
+    world.segments.apply_stored(world.next_index(), Term(1), &Effects::default(), &[metadata]);
+    until("the state may have grown by that much", || world.segments.is_out_of_space());
+
+    checkpoint_with_state(&world, 10 << 20).unwrap();
+    let disk = world.disk.crash();
+    let (segments, _) = Segments::open(Arc::new(disk.clone()), options()).unwrap();
+    for segments in [&world.segments, &segments] {
+        assert_eq!((segments.needed_free_bytes() - FREE_BYTES_MIN) >> 20, 2, "the minimum allows for 8 MiB");
+    }
+    let world = World { disk, segments, ..world };
+    checkpoint_with_state(&world, 100).unwrap();
+    until("the minimum is as before", || !world.segments.is_out_of_space());
+}
+
+#[test]
+fn a_checkpoint_that_does_not_fit_leaves_no_file_and_raises_the_minimum_free_space() {
+    let mut world = World::new(1);
+    world.create(1, "topic", 1);
+    world.checkpoint().unwrap();
+    leave_free(&world.disk, 1 << 20);
+    assert!(checkpoint_with_state(&world, 10 << 20).is_err());
+    assert_eq!(world.disk.list(Path::new(DIR)).unwrap(), [Path::new("manifest")]);
+    assert_eq!(world.disk.free_bytes(Path::new(DIR)).unwrap(), 1 << 20);
+    assert!(world.segments.needed_free_bytes() > FREE_BYTES_MIN && world.segments.failure().is_none());
+}
+
+#[test]
+fn a_nearly_full_disk_frees_deleted_files_that_only_an_abandoned_offer_holds() {
+    let mut world = World::new(1);
+    world.create(1, "topic", 1);
+    world.append(partition(1, 0), opaque(1, 100, 0));
+    world.checkpoint().unwrap();
+    let began = std::time::Instant::now();
+    world.segments.offer().unwrap();
+    world.delete(1);
+    world.checkpoint().unwrap();
+    leave_free(&world.disk, FREE_BYTES_MIN);
+    until("the files are gone", || world.disk.list(Path::new(DIR)).unwrap() == [Path::new("manifest")]);
+    assert!(began.elapsed().as_millis() < crate::config::limits::TRANSFER_IDLE_MS_MAX.into());
+}
+
 #[test]
 fn segment_writes_lose_nothing_on_a_full_disk_and_resume_when_space_returns() {
     let mut world = World::new(1);

@@ -4,7 +4,7 @@ use super::*;
 use crate::config::limits::TRANSFER_UNSYNCED_BYTES_MAX;
 
 /// Answers what `incoming` asks for from `source`, until it is complete or so many pieces have come.
-fn pull(source: &Segments, incoming: &mut Incoming, pieces_max: usize) {
+pub(super) fn pull(source: &Segments, incoming: &mut Incoming, pieces_max: usize) {
     for _ in 0..pieces_max {
         let Some(asked) = incoming.wants() else { break };
         let piece = source.piece(&asked.want).expect("it is held");
@@ -31,9 +31,10 @@ pub(super) fn install(target: &mut World, staged: Staged) -> Result<(), SegmentE
 }
 
 /// A node that has applied the first `entries` of another's log.
-fn behind(source: &World, seed: u64, entries: usize) -> World {
+pub(super) fn behind(source: &World, seed: u64, entries: usize) -> World {
     let mut world = World::new(seed);
     for step in source.log[..entries].iter().cloned() {
+        world.settings = step.settings;
         world.apply(step.effects);
         world.publish();
     }

@@ -35,7 +35,7 @@ impl Writer {
         let result = state().map_err(early).and_then(|state| {
             let content = Checkpoint { applied, raft, state: state.into(), received: false, written: None };
             self.files().linked.sync()?;
-            manifest::write(self.files(), &manifest, &content)
+            manifest::write(self.files(), &manifest, &content, |bytes| self.shared.space.note_manifest(bytes))
         });
         match result {
             Ok((file, manifest_bytes)) => {

@@ -52,6 +52,11 @@ impl Copies {
         !self.backlogs.is_empty() && !self.paused
     }
 
+    /// Returns whether a partition has a copy that has not ended.
+    pub(super) fn is_pending(&self, of: TopicPartition) -> bool {
+        self.backlogs.contains_key(&of)
+    }
+
     /// Queues a batch behind its partition's copy, or returns it if there is none.
     pub(super) fn defer(&mut self, of: TopicPartition, batch: TailBatch) -> Option<TailBatch> {
         let Some(backlog) = self.backlogs.get_mut(&of) else { return Some(batch) };

@@ -1,11 +1,10 @@
 //! Leaves holes for the large batches that the Raft log has stored, and fills them when their linked file is mostly
-//! unused (`linked`).
+//! unused, or partly unused on a full disk (`linked`).
 
 use std::ops::Range;
 use std::time::Duration;
 
 use super::{Stop, Writer};
-use crate::config::limits::FREE_BYTES_MIN;
 use crate::os::Instant;
 use crate::segments::files::is_being_read;
 use crate::segments::format::offset_index::read_exact;
@@ -21,6 +20,8 @@ const STEP_BYTES: u64 = 4 << 20;
 pub(super) const STEP_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a look that found nothing to do.
 const LOOK_PAUSE: Duration = Duration::from_millis(500);
+/// With this much room, partly unused files are no longer worth their copy.
+const AMPLE_ROOM_BYTES: i64 = 1 << 30;
 
 /// When the writer next works on the linked files.
 #[derive(Debug, Default)]
@@ -28,6 +29,8 @@ pub(super) struct Upkeep {
     next_at: Option<Instant>,
     /// The last look found work, so there may be more.
     pub is_busy: bool,
+    /// Space has been scarce, and not all unused space in the linked files has been returned since.
+    is_shrinking: bool,
 }
 
 impl Writer {
@@ -75,26 +78,52 @@ impl Writer {
     pub(super) fn tend_linked_files(&mut self) -> Result<(), Stop> {
         if self.upkeep.next_at.is_none_or(|at| at <= Instant::now()) {
             let is_busy = self.free_linked_space()?;
-            self.upkeep =
-                Upkeep { next_at: Some(Instant::now() + if is_busy { STEP_PAUSE } else { LOOK_PAUSE }), is_busy };
+            self.upkeep.next_at = Some(Instant::now() + if is_busy { STEP_PAUSE } else { LOOK_PAUSE });
+            self.upkeep.is_busy = is_busy;
         }
         Ok(())
     }
 
     /// Removes an unused linked file, or fills some holes. Returns false if there was nothing to do.
-    pub(super) fn free_linked_space(&self) -> Result<bool, Stop> {
-        let linked = &self.files().linked;
-        if linked.remove_unused().map_err(Stop::Failed)? {
+    pub(super) fn free_linked_space(&mut self) -> Result<bool, Stop> {
+        if self.files().linked.remove_unused().map_err(Stop::Failed)? {
             return Ok(true);
         }
-        let is_live = |(of, name): &Key| {
-            let is_listed = |partition: &Partition| partition.files.lock().local().any(|of| of.name() == *name);
-            self.partitions.get(of).is_some_and(|partition| is_listed(partition))
-        };
-        match linked.holes_to_fill(STEP_BYTES, is_live) {
+        let goes_on = self.upkeep.is_shrinking && self.shared.queue.headroom() < AMPLE_ROOM_BYTES;
+        self.upkeep.is_shrinking = (goes_on || self.is_space_scarce()) && self.shrink_linked_file()?;
+        if self.upkeep.is_shrinking {
+            return Ok(true);
+        }
+        match self.files().linked.holes_to_fill(STEP_BYTES, |of| self.is_live(of)) {
             // The space comes back only when all holes are filled, and the Raft log must not run out before that.
-            Some(holes) if self.free_bytes()? > holes.bytes_left + FREE_BYTES_MIN => self.fill(&holes),
+            Some(holes) if self.free_bytes()? > holes.bytes_left + self.shared.space.levels().groups => {
+                self.fill(&holes)
+            }
             Some(_) | None => Ok(false),
+        }
+    }
+
+    fn is_live(&self, (of, name): &Key) -> bool {
+        self.partitions.get(of).is_some_and(|partition| partition.files.lock().local().any(|of| of.name() == *name))
+    }
+
+    /// Moves the batches at the end of a linked file into their segments, and cuts it off. Returns false if no file is
+    /// worth that, or the disk has no space for the step.
+    fn shrink_linked_file(&self) -> Result<bool, Stop> {
+        let Some(end) = self.files().linked.end_to_cut(|of| self.is_live(of)) else { return Ok(false) };
+        let bytes: u64 = end.holes.iter().map(|holes| holes.bytes_left).sum();
+        if self.free_bytes()? < bytes + self.shared.space.levels().entries {
+            return Ok(false);
+        }
+        for holes in &end.holes {
+            if !self.fill(holes)? {
+                return Ok(false);
+            }
+        }
+        match self.files().linked.cut(&end) {
+            Ok(()) => Ok(true),
+            Err(error) if !error.sync && is_no_space(&error.source) => Ok(false),
+            Err(error) => Err(Stop::Failed(format!("{}: {}", error.path.display(), error.source))),
         }
     }
 

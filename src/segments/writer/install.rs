@@ -103,6 +103,7 @@ impl Writer {
         let file = disk.open(&path, false).map_err(failed)?;
         if let Some((index, term)) = staged.checkpoint().applied {
             let offer = Offer { index, term, manifest_bytes: file.len().map_err(failed)? };
+            self.shared.space.note_manifest(offer.manifest_bytes);
             self.shared.damage.note_term(term);
             self.shared.transfers.wrote(offer, file);
         }

@@ -14,8 +14,10 @@ mod evict;
 mod gather;
 mod holes;
 mod install;
+mod obsolete;
 pub(super) mod queue;
 mod removal;
+mod space;
 mod sync;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -44,8 +46,6 @@ use removal::{Gone, Removals};
 
 /// The interval between free-space checks, and between retries of a write on a full disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(500);
-/// Written bytes that trigger an earlier free-space check.
-const SPACE_INTERVAL_BYTES: usize = 16 << 20;
 /// How soon to go on with gathered batches or removals, or to retry what a pin or a hold has blocked.
 const TRIM_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -192,6 +192,7 @@ impl Writer {
                 }
                 Job::Compacted(number, step) => self.compacted(number, step)?,
                 Job::Replace(job) => self.replace_for_repair(*job)?,
+                Job::Obsolete(job) => self.drop_obsolete(*job)?,
                 Job::Archive(job) => self.run_archive_job(*job)?,
                 Job::Delete(topic, index) => {
                     self.write_gathered(all_of(topic))?;
@@ -260,7 +261,9 @@ impl Writer {
 
     fn write_run(&mut self, partition: &Arc<Partition>, batches: &[TailBatch]) -> Result<(), Stop> {
         let roll = self.rolls[&partition.id.topic];
-        let mut rest = batches;
+        // A segment that begins later stands for the deletion of these batches (`obsolete.rs`).
+        let first_kept = partition.files.lock().live().last().map_or(0, |last| last.base);
+        let mut rest = &batches[batches.partition_point(|batch| batch.next <= first_kept)..];
         while let Some(first) = rest.first() {
             let last = partition.files.lock().live().last().copied();
             let Some(segment) = last else {
@@ -360,13 +363,20 @@ impl Writer {
     /// includes the active segment, the next batch starts a new one.
     fn drop_below(&mut self, partition: &Arc<Partition>, index: LogIndex, start: i64) {
         self.bounds.get_mut(&partition.id).expect("trims come between create and delete").0 = start;
+        self.drop_segments(partition, index, start);
+    }
+
+    /// Drops the segments that are entirely below `start`, and returns their number.
+    fn drop_segments(&mut self, partition: &Arc<Partition>, index: LogIndex, start: i64) -> usize {
         let mut list = partition.files.lock();
+        let before = list.dropped;
         // An empty segment at the log start stays. Its successor would get its file name, and be removed with it.
         while let Some(segment) = list.live().first().filter(|segment| segment.base < start && segment.next <= start) {
             self.dirty.remove(&(partition.id, segment.base));
             self.removals.note(&self.shared, index, Gone::Segment(partition.clone(), segment.base));
             list.dropped += 1;
         }
+        list.dropped - before
     }
 
     /// Renames a deleted topic's folders. The files stay until the next manifest is durable.
@@ -393,23 +403,6 @@ impl Writer {
         self.rolls.remove(&topic);
         self.forget_compactions(topic);
         Ok(())
-    }
-
-    fn check_free_space(&mut self) -> Result<(), Stop> {
-        let due = self.space_checked_at.is_none_or(|at| at.elapsed() >= SPACE_INTERVAL);
-        if !due && self.bytes_since_space < SPACE_INTERVAL_BYTES {
-            return Ok(());
-        }
-        self.space_checked_at = Some(Instant::now());
-        self.bytes_since_space = 0;
-        self.shared.queue.set_aside_for_copies(self.bytes_to_copy());
-        self.shared.queue.set_free(self.free_bytes()?, self.shared.free_bytes_min);
-        Ok(())
-    }
-
-    fn free_bytes(&self) -> Result<u64, Stop> {
-        let dir = self.files().dir();
-        self.files().disk().free_bytes(dir).map_err(|error| Stop::Failed(format!("{}: {error}", dir.display())))
     }
 }
 

@@ -15,16 +15,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::config::limits::{FREE_BYTES_MIN, SEGMENT_BATCH_OVERHEAD_BYTES};
+use crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES;
 use crate::os::{Condvar, Instant, mpsc};
 use crate::segments::format::segment::{Roll, Segment};
 use crate::segments::partition::pending::Pending;
 use crate::segments::partition::staged_run::StagedRun;
-use crate::segments::partition::{Evictable, Partition, TailBatch};
+use crate::segments::partition::{Archived, Evictable, Partition, TailBatch};
 use crate::segments::shared::compactor::{Draft, Replaced, Step};
 use crate::segments::shared::received::Staged;
+use crate::segments::shared::space::Levels;
 use crate::segments::{OnInstalled, SegmentError};
-use crate::types::{LogIndex, Term, TopicId};
+use crate::types::{LogIndex, Term, TopicId, TopicPartition};
 
 /// How long the writer waits for more jobs.
 const LINGER: Duration = Duration::from_millis(50);
@@ -64,6 +65,24 @@ pub(in crate::segments) struct Fetched {
     pub done: mpsc::Sender<bool>,
 }
 
+/// What an offered checkpoint no longer has of one partition.
+pub(in crate::segments) struct Obsolete {
+    pub of: TopicPartition,
+    /// The base offset of its first segment, or its end if it has none. None if its topic is deleted.
+    pub first_kept: Option<i64>,
+    /// Whether the cluster's feature level allows a segment beyond the partition's end.
+    pub may_skip: bool,
+    /// The segments that it has only in the object store.
+    pub evicted: Vec<(Segment, Archived)>,
+}
+
+/// Asks the segment writer to drop what the checkpoint at an index no longer has.
+pub(in crate::segments) struct ObsoleteJob {
+    pub checkpoint: LogIndex,
+    pub partitions: Vec<Obsolete>,
+    pub done: mpsc::Sender<()>,
+}
+
 /// A change of which segments are archived or local.
 pub(in crate::segments) enum ArchiveJob {
     /// Follow an entry.
@@ -96,6 +115,8 @@ pub(in crate::segments) enum Job {
     Replace(Box<ReplaceJob>),
     /// Seal, record or evict archived segments.
     Archive(Box<ArchiveJob>),
+    /// Make space for a checkpoint of another node.
+    Obsolete(Box<ObsoleteJob>),
     /// Make everything before this durable.
     Checkpoint(CheckpointJob),
     /// Put a received checkpoint in place.
@@ -120,7 +141,7 @@ impl Job {
 
     fn is_urgent(&self) -> bool {
         match self {
-            Job::Checkpoint(_) | Job::Install(_) | Job::Replace(_) => true,
+            Job::Checkpoint(_) | Job::Install(_) | Job::Replace(_) | Job::Obsolete(_) => true,
             #[cfg(test)]
             Job::Flush(_) | Job::Settle(_) => true,
             Job::Batch(..)
@@ -162,6 +183,8 @@ pub(in crate::segments) struct Queue {
     headroom: AtomicI64,
     /// Whether `headroom` was negative at the last check.
     low_space: AtomicBool,
+    /// The minimum free space at the last check.
+    floor: AtomicI64,
     /// The part of the minimum free space that small entries without records may still use.
     reserve: AtomicI64,
     /// Free space that the last check set aside for copies from hidden partitions. It is not part of `headroom`.
@@ -188,6 +211,7 @@ impl Queue {
             no_space: AtomicBool::new(false),
             headroom: AtomicI64::new(i64::MAX),
             low_space: AtomicBool::new(false),
+            floor: AtomicI64::new(0),
             reserve: AtomicI64::new(0),
             for_copies: AtomicI64::new(0),
             uncopied_bytes: AtomicU64::new(0),
@@ -304,14 +328,14 @@ impl Queue {
         self.unwritten.load(Ordering::Relaxed)
     }
 
-    /// Records the result of a free-space check. Nothing more is admitted unless `free_bytes` covers `floor` plus the
-    /// bytes that are still to be written or copied.
-    pub(super) fn set_free(&self, free_bytes: u64, floor: u64) {
+    /// Records the result of a free-space check. Nothing more is admitted unless `free_bytes` covers the minimum plus
+    /// the bytes that are still to be written or copied.
+    pub(super) fn set_free(&self, free_bytes: u64, Levels { full: floor, groups, .. }: Levels) {
         let free = i64::try_from(free_bytes).unwrap_or(i64::MAX);
         let headroom = free - floor as i64 - self.unwritten_bytes() as i64 - self.for_copies.load(Ordering::Relaxed);
         self.headroom.store(headroom, Ordering::Relaxed);
-        // Small entries may use half of the floor, but never the space that a manifest and the Raft log need.
-        self.reserve.store((floor - (floor / 2).max(FREE_BYTES_MIN).min(floor)) as i64, Ordering::Relaxed);
+        self.floor.store(floor as i64, Ordering::Relaxed);
+        self.reserve.store(floor.saturating_sub(groups) as i64, Ordering::Relaxed);
         let on = headroom < 0;
         if self.low_space.swap(on, Ordering::Relaxed) != on {
             match on {
@@ -326,6 +350,13 @@ impl Queue {
     /// Returns the bytes that may still be admitted, counting their copy in the Raft log. It can be negative.
     pub(in crate::segments) fn headroom(&self) -> i64 {
         self.headroom.load(Ordering::Relaxed)
+    }
+
+    /// Returns the free space that is left once the queued batches are written. Records cannot use the space of copies.
+    pub(super) fn available_bytes(&self, for_records: bool) -> u64 {
+        let for_copies = if for_records { 0 } else { self.for_copies.load(Ordering::Relaxed) };
+        let bytes = self.headroom().saturating_add(self.floor.load(Ordering::Relaxed) + for_copies);
+        if for_records && self.no_space.load(Ordering::Relaxed) { 0 } else { u64::try_from(bytes).unwrap_or(0) }
     }
 
     /// Returns whether too many bytes wait to be written or evicted.
@@ -443,10 +474,10 @@ mod tests {
 
     #[test]
     fn small_entries_may_use_half_of_the_reserved_disk_space() {
-        const LEAST: u64 = FREE_BYTES_MIN;
+        const LEAST: u64 = crate::config::limits::FREE_BYTES_MIN;
         let queue = Queue::new(PathBuf::new(), 100);
         let status = |free, floor| {
-            queue.set_free(free, floor);
+            queue.set_free(free, Levels::new(floor, 0));
             (queue.is_out_of_space(), queue.has_reserve())
         };
         let found = [4 * LEAST, 4 * LEAST - 1, 2 * LEAST, 2 * LEAST - 1].map(|free| status(free, 4 * LEAST));
@@ -460,7 +491,8 @@ mod tests {
     #[tokio::test]
     async fn a_write_waiting_for_disk_space_wakes_when_a_check_finds_free_space() {
         let queue = Arc::new(Queue::new(PathBuf::new(), 100));
-        queue.set_free(30, 20);
+        let levels = Levels { full: 20, groups: 20, records: 10, entries: 1 };
+        queue.set_free(30, levels);
         queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);
         assert!(queue.is_out_of_space(), "by what came, not by a look at the disk");
         let waiting = Arc::clone(&queue);
@@ -468,7 +500,7 @@ mod tests {
         while queue.waiters.lock().is_empty() {
             tokio::task::yield_now().await;
         }
-        queue.set_free(1_000, 20);
+        queue.set_free(1_000, levels);
         tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("the waiter wakes").expect("it ends");
     }
 }

@@ -173,6 +173,14 @@ impl Cache {
         self.wait(folder, &answer)
     }
 
+    /// Returns whether the store has every block of a bundle. An error counts as no. Blocks.
+    pub(crate) fn has_bundle(&self, key: String, len: u64) -> bool {
+        let ((answer, resolver), store, asked) = (Promise::new(), self.0.store.clone(), key.clone());
+        let ask = async move { resolver.resolve(store.has_bundle(&asked, len).await) };
+        let _task = super::Task(self.0.runtime.spawn_boxed(ask));
+        self.wait(&key, &answer).unwrap_or(false)
+    }
+
     /// Returns the keys of the bundles of which a download found a block missing or damaged.
     pub(crate) fn unreadable(&self) -> Vec<String> {
         self.0.unreadable.lock().keys().cloned().collect()

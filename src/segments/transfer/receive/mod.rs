@@ -10,19 +10,20 @@
 //! [`Incoming::got`] takes the response.
 
 mod clean;
+mod file;
+mod space;
 
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::send::{FileRef, Name, Piece, Want};
-use crate::config::limits::{
-    FREE_BYTES_MIN, MANIFEST_BYTES_MAX, TRANSFER_PIECE_BYTES_MAX, TRANSFER_UNSYNCED_BYTES_MAX,
-};
-use crate::disk::{Disk, File};
+use crate::config::limits::{MANIFEST_BYTES_MAX, TRANSFER_PIECE_BYTES_MAX};
+use crate::disk::File;
 use crate::segments::error::io_error;
 use crate::segments::format::offset_index::read_exact;
 use crate::segments::format::segment::{Derived, Kind, Segment, file_name};
@@ -44,6 +45,8 @@ pub(in crate::segments) const DIR: &str = "incoming";
 pub(in crate::segments) const MARKER: &str = "for-";
 /// The name in that directory of the manifest to install.
 pub(in crate::segments) const MANIFEST: &str = "manifest.install";
+/// How long a transfer that does not fit waits for the segment writer to drop obsolete segments.
+const DROPPED_WITHIN: Duration = Duration::from_secs(5);
 
 /// The progress of a checkpoint transfer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -101,6 +104,8 @@ struct Plan {
     unsynced: u64,
     /// Whether the complete file has already failed its check once.
     repeated: bool,
+    /// Whether `path` is a second name of this node's own segment file.
+    is_shared: bool,
     file: Option<Arc<dyn File>>,
 }
 
@@ -121,6 +126,7 @@ pub struct Incoming {
     /// Keeps compaction from replacing the local segments that the transfer relies on.
     hold: Hold,
     replicas: Option<Box<dyn Replicas>>,
+    may_skip: bool,
 }
 
 impl Incoming {
@@ -147,12 +153,19 @@ impl Incoming {
             again: Vec::new(),
             progress: TransferProgress::default(),
             replicas: None,
+            may_skip: false,
         })
     }
 
     /// Sets the replicas from which to request batches that arrive damaged.
     pub(crate) fn repair_from(&mut self, replicas: Box<dyn Replicas>) {
         self.replicas = Some(replicas);
+    }
+
+    /// Sets whether a full disk may also drop a deleted active segment. The manifest then has a segment beyond its
+    /// partition's end, which releases before feature level 5 cannot continue.
+    pub(crate) fn allow_skipping(&mut self, may_skip: bool) {
+        self.may_skip = may_skip;
     }
 
     /// Returns the checkpoint that is being received.
@@ -226,11 +239,11 @@ impl Incoming {
             self.progress.pulled += len;
             return if self.manifest_done == self.offer.manifest_bytes { self.plan() } else { Ok(()) };
         }
-        let disk = &**self.segments.shared.files.disk();
+        let shared = &*self.segments.shared;
         let plan = &mut self.plans[asked.plan];
-        let file = plan.open(disk)?;
+        let file = plan.open(shared)?;
         if want.bytes {
-            plan.write(disk, &file, &piece.bytes, want.position)?;
+            plan.write(shared, &file, &piece.bytes, want.position)?;
             self.progress.pulled += len;
         } else {
             let own = match &plan.seed {
@@ -246,7 +259,7 @@ impl Incoming {
                 return Ok(());
             }
             if own.is_some() {
-                plan.write(disk, &file, &here, want.position)?;
+                plan.write(shared, &file, &here, want.position)?;
             }
         }
         plan.done += len;
@@ -254,10 +267,10 @@ impl Incoming {
         if plan.done == plan.len && plan.kind == Kind::Log {
             let (of, segment, rules) =
                 (plan.of, plan.segment, Rules::of(&plan.segment, self.offer.term.leader_epoch()));
-            let (shared, replicas) = (&*self.segments.shared, self.replicas.as_deref());
+            let replicas = self.replicas.as_deref();
             Mending { shared, replicas, of, segment, rules, log: file.clone() }.accept_received(&plan.path)?;
         }
-        let wrong = plan.done == plan.len && !plan.complete(disk, &file)?;
+        let wrong = plan.done == plan.len && !plan.complete(shared, &file)?;
         if wrong {
             // The index does not match the manifest. Fetch it once more from the start.
             if plan.repeated {
@@ -284,6 +297,7 @@ impl Incoming {
             let what = "it is not the checkpoint that was offered".to_owned();
             return Err(SegmentError::Damaged { path: dir.join(manifest::NAME), position: 0, what });
         }
+        let evicted = space::evicted_in(&manifest);
         self.segments.choose_local(&mut manifest).map_err(io_error(&dir))?;
         let disk = self.segments.shared.files.disk().clone();
         disk.create_dir_all(&dir).map_err(io_error(&dir))?;
@@ -303,13 +317,7 @@ impl Incoming {
         }
         clean(&*disk, &dir, &plans, &marker)?;
         self.progress.total = plans.iter().map(|plan| plan.len).sum();
-        let present: u64 = plans.iter().map(|plan| if let Seed::Itself(len) = plan.seed { len } else { 0 }).sum();
-        let free = disk.free_bytes(&dir).map_err(io_error(&dir))?;
-        let needed = (self.progress.total - present.min(self.progress.total)).saturating_add(FREE_BYTES_MIN);
-        if free < needed {
-            let source = io::Error::new(io::ErrorKind::StorageFull, format!("{needed} bytes are needed, {free} free"));
-            return Err(SegmentError::Io { path: dir, source });
-        }
+        self.make_space(&mut plans, &manifest, &evicted)?;
         self.plans = plans;
         self.decoded = Some((manifest, checkpoint));
         Ok(())
@@ -332,10 +340,13 @@ impl Incoming {
         ];
         for (kind, len, derived) in kinds.into_iter().filter(|(kind, len, _)| *kind == Kind::Log || *len > 0) {
             let path = folder.join(file_name(segment.name(), kind));
-            let mut seed = Seed::Nothing;
+            let (mut seed, mut is_shared) = (Seed::Nothing, false);
             if kind == Kind::Log {
                 let present = match files.disk().open(&path, false) {
-                    Ok(file) => file.len().map_err(io_error(&path))?.min(len),
+                    Ok(file) => {
+                        is_shared = file.links().map_err(io_error(&path))? > 1;
+                        file.len().map_err(io_error(&path))?.min(len)
+                    }
                     Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
                     Err(error) => return Err(io_error(&path)(error)),
                 };
@@ -358,6 +369,7 @@ impl Incoming {
                 done: 0,
                 unsynced: 0,
                 repeated: false,
+                is_shared,
                 file: None,
             });
         }
@@ -380,8 +392,8 @@ impl Incoming {
                 return Err(io_error(&plan.path)(io::Error::other("pieces are missing")));
             }
             if plan.len == 0 {
-                let file = plan.open(&*disk)?;
-                plan.complete(&*disk, &file)?;
+                let file = plan.open(&self.segments.shared)?;
+                plan.complete(&self.segments.shared, &file)?;
             }
             // The cleanup of an abandoned transfer may have removed the file after this transfer reused it.
             disk.open(&plan.path, false).map_err(io_error(&plan.path))?;
@@ -393,7 +405,7 @@ impl Incoming {
         let path = dir.join(MANIFEST);
         let file = disk.open(&path, true).map_err(io_error(&path))?;
         let written = manifest::write_to(&*file, &manifest, &checkpoint, true).and_then(|_| file.sync_data());
-        written.map_err(io_error(&path))?;
+        written.inspect_err(|_| drop(disk.remove_file(&path))).map_err(io_error(&path))?;
         disk.sync_dir(&dir).map_err(io_error(&dir))?;
         let root = self.segments.shared.files.dir();
         disk.sync_dir(root).map_err(io_error(root))?;
@@ -401,55 +413,5 @@ impl Incoming {
             |plan: Plan| StagedFile { of: plan.of, name: plan.segment.name(), kind: plan.kind, path: plan.path };
         let files = self.plans.into_iter().map(staged).collect();
         Ok(Staged { manifest, files, checkpoint, _hold: self.hold })
-    }
-}
-
-impl Plan {
-    fn open(&mut self, disk: &dyn Disk) -> Result<Arc<dyn File>, SegmentError> {
-        if let Some(file) = &self.file {
-            return Ok(file.clone());
-        }
-        let file = disk.open(&self.path, true).map_err(io_error(&self.path))?;
-        self.file = Some(file.clone());
-        Ok(file)
-    }
-
-    /// Writes a piece, and syncs the file when its unsynced bytes reach the limit.
-    fn write(&mut self, disk: &dyn Disk, file: &Arc<dyn File>, bytes: &[u8], at: u64) -> Result<(), SegmentError> {
-        file.write_all_at(&[bytes], at).map_err(io_error(&self.path))?;
-        file.begin_write_back(at, bytes.len() as u64);
-        self.unsynced += bytes.len() as u64;
-        if self.unsynced >= TRANSFER_UNSYNCED_BYTES_MAX { self.sync(disk, file) } else { Ok(()) }
-    }
-
-    /// Syncs the file, and removes it if that fails. Its pages would stay readable without being on the disk, and the
-    /// next attempt would accept them.
-    fn sync(&mut self, disk: &dyn Disk, file: &Arc<dyn File>) -> Result<(), SegmentError> {
-        self.unsynced = 0;
-        file.sync_data().map_err(|error| {
-            if let Err(error) = disk.remove_file(&self.path) {
-                tracing::error!(path = %self.path.display(), %error, "cannot remove a file after its sync failed");
-            }
-            io_error(&self.path)(error)
-        })
-    }
-
-    /// Truncates, checks, syncs and closes a complete file. Returns false if an index does not match its CRC.
-    fn complete(&mut self, disk: &dyn Disk, file: &Arc<dyn File>) -> Result<bool, SegmentError> {
-        let path = self.path.clone();
-        let error = io_error(&path);
-        if file.len().map_err(&error)? > self.len {
-            file.set_len(self.len).map_err(&error)?;
-        }
-        if let Some(derived) = self.derived {
-            let mut content = vec![0; usize::try_from(self.len).expect("an index is smaller than its segment")];
-            read_exact(&**file, &mut content, 0).map_err(&error)?;
-            if crc32c(&content) != derived.crc {
-                return Ok(false);
-            }
-        }
-        self.sync(disk, file)?;
-        self.file = None;
-        Ok(true)
     }
 }
