@@ -130,6 +130,12 @@ impl Checkpoints {
         self.current.lock().clone()
     }
 
+    /// Returns whether the newest checkpoint has everything that was applied.
+    pub(crate) fn is_current(&self) -> bool {
+        let applied = self.replica.read().applied().map(|(index, term)| log_id(index, term));
+        self.current.lock().as_ref().and_then(|(meta, _)| meta.last_log_id) == applied
+    }
+
     /// Takes a durable checkpoint of everything applied so far. Returns its last log id, or None if nothing was ever
     /// applied.
     ///

@@ -3,6 +3,9 @@
 //! A single node keeps nothing. In a cluster, the leader keeps what the slowest member needs. Followers do not know
 //! each other's progress and any of them may be the next leader, so they keep all that the budget allows. A member that
 //! needs more gets a checkpoint. While it pulls one, the entries after that checkpoint are kept within the same budget.
+//!
+//! A nearly full disk keeps entries only for the members that are taking them. So does the leader of a full member that
+//! has fallen behind: that one then gets a checkpoint, which lacks what was deleted meanwhile.
 
 use std::collections::BTreeMap;
 
@@ -51,6 +54,11 @@ impl Needs {
         });
         Self { alone: others.is_empty(), matched, ..Self::default() }
     }
+
+    /// Keeps no entries for other members than these, nor for a later term.
+    pub(crate) fn keep_only_for(&mut self, is_kept: impl Fn(u64) -> bool) {
+        self.matched.get_or_insert_default().retain(|node, _| is_kept(*node));
+    }
 }
 
 #[cfg(test)]
@@ -88,6 +96,16 @@ mod tests {
     fn a_follower_purges_only_entries_beyond_the_retained_bytes_limit() {
         assert_eq!(purge_upto(100, &Needs::default()), None);
         assert_eq!(purge_upto(100, &Needs { budget: Some(31), ..Needs::default() }), Some(30));
+    }
+
+    #[test]
+    fn a_member_for_which_no_log_is_kept_does_not_cost_the_others_theirs() {
+        let mut needs = leader(&[3, 90]);
+        needs.keep_only_for(|node| node == 1);
+        assert_eq!(purge_upto(100, &needs), Some(90));
+        let mut follower = Needs { held: Some(70), ..Needs::default() };
+        follower.keep_only_for(|_| true);
+        assert_eq!(purge_upto(100, &follower), Some(70), "the backup still needs the rest");
     }
 
     #[test]

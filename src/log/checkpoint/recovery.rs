@@ -71,6 +71,8 @@ pub(in crate::log) fn resume(
     received: bool,
     progress: &ReplayProgress,
 ) -> Result<Arc<Replica>, LogError> {
+    // Another program can take the last byte. The node must outlast that.
+    store.wal().wait_for_space();
     let (machine, membership) = checkpoint.cloned().unwrap_or_default();
     let begin = machine.applied().map_or(0, |(index, _)| index.0 + 1);
     let replica = Arc::new(Replica::new(machine, segments, membership));

@@ -7,14 +7,16 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::purge::{self, Needs};
 use super::{CheckpointError, Checkpoints};
-use crate::config::limits::FREE_BYTES_MIN;
+use crate::log::cleanup::space;
 use crate::log::fatal::Fatal;
+use crate::log::fitness::{Cause, Report};
 use crate::log::peers::Peers;
 use crate::log::raft::log_store::LogStore;
 use crate::log::raft::types::{Completer, Proposal, TypeConfig};
 use crate::log::sequencer::Raft;
 use crate::log::sequencer::write::write_now;
 use crate::os::Instant;
+use crate::os::tasks::spawn_boxed;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 
@@ -62,6 +64,7 @@ pub struct CheckpointScheduler {
 impl CheckpointScheduler {
     /// Runs until a fatal error is reported.
     pub async fn run(self, fatal: Fatal) {
+        spawn_boxed(space::run(self.peers.clone()));
         let (mut bytes_then, mut then) = (0, Instant::now());
         let (mut purged, mut wrote_empty) = (Instant::now(), Instant::now());
         loop {
@@ -82,8 +85,10 @@ impl CheckpointScheduler {
             }
             let bytes_now = self.store.appended_bytes();
             let grown = bytes_now - bytes_then;
-            // A checkpoint frees space: it allows a purge of the log, and releases deleted segments.
-            let scarce = self.segments.room_bytes() < FREE_BYTES_MIN;
+            // A checkpoint frees space: it allows a purge of the log, and releases deleted segments. It also
+            // brings a deletion to a full member, which cannot take the records that precede it in the log.
+            let scarce = self.segments.is_space_scarce()
+                || self.segments.is_next_checkpoint_smaller() && !self.full_members().is_empty();
             let every = if scarce { self.times.every.min(PURGE_AGAIN_AFTER) } else { self.times.every };
             let due = then.elapsed() >= every && wrote_empty.elapsed() >= every;
             if grown == 0 && due && self.segments.is_next_checkpoint_smaller() {
@@ -92,7 +97,7 @@ impl CheckpointScheduler {
                 wrote_empty = Instant::now();
                 self.write_empty_entry();
             }
-            let is_unchanged = grown == 0 && !self.segments.has_new_evictions();
+            let is_unchanged = grown == 0 && self.checkpoints.is_current() && !self.segments.has_new_evictions();
             if grown < self.times.log_bytes && (is_unchanged || then.elapsed() < every) {
                 continue;
             }
@@ -116,9 +121,14 @@ impl CheckpointScheduler {
         }
     }
 
-    /// Purges the log up to the last checkpoint if the disk is full, even if other members need the entries.
+    /// Purges the log up to the last checkpoint if this disk or a member's is nearly full.
     async fn free_space(&self) {
-        if self.segments.is_out_of_space()
+        let is_scarce = self.segments.is_space_scarce();
+        if is_scarce {
+            // The file that is being written can hold hundreds of MiB of deleted records.
+            self.store.wal().roll();
+        }
+        if (is_scarce || !self.full_members().is_empty())
             && let Some(id) = self.checkpoints.current().and_then(|(meta, _)| meta.last_log_id)
             && let Err(error) = self.purge(id.index()).await
         {
@@ -156,7 +166,7 @@ impl CheckpointScheduler {
 
     /// Purges the unneeded entries up to `checkpoint`, which openraft must have registered.
     async fn purge(&self, checkpoint: u64) -> Result<(), openraft::errors::Fatal<TypeConfig>> {
-        let Some(upto) = purge::purge_upto(checkpoint, &self.needs()) else { return Ok(()) };
+        let Some(upto) = purge::purge_upto(checkpoint, &self.needs(checkpoint)) else { return Ok(()) };
         self.raft.trigger().purge_log(upto).await?;
         let is_purged = |metrics: &crate::log::raft::types::RaftMetrics| {
             metrics.purged.is_some_and(|purged| purged.index() >= upto)
@@ -174,13 +184,33 @@ impl CheckpointScheduler {
         Ok(())
     }
 
-    fn needs(&self) -> Needs {
+    /// Returns the followers that report a full disk to this leader.
+    fn full_members(&self) -> Vec<u64> {
+        // A node reports only one cause of being unfit.
+        let is_full = |report: Report| report.room_bytes == 0 || report.unfit == Some(Cause::DiskFull);
+        self.peers
+            .named()
+            .into_keys()
+            .filter(|node| self.peers.fitness().reported(*node).is_some_and(is_full))
+            .collect()
+    }
+
+    fn needs(&self, checkpoint: u64) -> Needs {
+        let held = self.segments.held().map(|index| index.0).into_iter().chain(self.checkpoints.backed_up()).min();
+        let full = self.full_members();
         let metrics = self.raft.metrics();
-        let needs = Needs::of(&metrics.borrow_watched());
+        let metrics = metrics.borrow_watched();
+        let progress = self.peers.progress(&metrics);
+        let mut needs = Needs::of(&metrics);
+        let in_log = metrics.purged.map_or(0, |id| id.index())..checkpoint;
+        let is_stuck = |node: &u64| needs.matched.iter().any(|all| all.get(node).is_some_and(|at| in_log.contains(at)));
+        if self.segments.is_space_scarce() || full.iter().any(is_stuck) {
+            needs.keep_only_for(|node| space::is_heard(&progress, node) && !full.contains(&node));
+        }
         Needs {
-            held: self.segments.held().map(|index| index.0).into_iter().chain(self.checkpoints.backed_up()).min(),
+            held,
             budget: self.store.wal().first_of_newest_files(self.times.retained_files).map(|index| index.0),
-            no_space: self.segments.is_out_of_space(),
+            no_space: self.segments.counts_as_full(false),
             ..needs
         }
     }

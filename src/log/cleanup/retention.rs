@@ -16,7 +16,7 @@ use crate::types::settings::TopicSettings;
 
 /// How often the disk and the retention settings are checked.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How often retention runs while the disk is full.
+/// How often retention runs while the disk of any member is full.
 const WHILE_FULL_EVERY: Duration = Duration::from_secs(2);
 /// The minimum time between two warnings about a full disk.
 const WARN_EVERY: Duration = Duration::from_secs(30);
@@ -50,7 +50,7 @@ pub async fn run(replica: Arc<Replica>, sequencer: Arc<Sequencer>, every: Durati
         let disk = sequencer.disk_status();
         disk_log.write(disk);
         budget_log.write(&sequencer);
-        let interval = if disk.is_full { every.min(WHILE_FULL_EVERY) } else { every };
+        let interval = if disk.is_full || sequencer.has_full_follower() { every.min(WHILE_FULL_EVERY) } else { every };
         if !sequencer.take_retention_change() && ran.elapsed() < interval {
             continue;
         }

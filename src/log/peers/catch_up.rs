@@ -36,6 +36,7 @@ use crate::os::{Instant, block_on};
 use crate::segments::{
     Incoming, Offer, Piece, PieceRequest, SegmentError, Segments, Staged, TransferError, TransferProgress, Want,
 };
+use crate::state::command::FeatureLevel;
 
 /// How often the leader polls for progress.
 pub const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -179,6 +180,10 @@ impl CatchUp {
                 return Offered::Pulling(done.done_bytes, done.total_bytes);
             }
         }
+        // Otherwise its manifest would be pulled again for each offer.
+        if let Some(needed) = self.segments.note_offer(offer) {
+            return Offered::Failed(format!("the disk is full: {needed} bytes must be free for this checkpoint"));
+        }
         let mut current = self.transfer.lock();
         if let Some(transfer) = current.as_ref() {
             let mut state = transfer.state.lock();
@@ -317,6 +322,8 @@ impl Puller {
                 Ok(Some(piece)) => {
                     throttle.take(piece.bytes.len());
                     counter.increment(piece.bytes.len() as u64);
+                    let level = link.as_ref().map(|link: &Link| link.agreement().peer.current);
+                    incoming.allow_skipping(level >= Some(FeatureLevel::STANDBY));
                     incoming.got(&request, &piece).map_err(failed)?;
                     still = Instant::now();
                 }

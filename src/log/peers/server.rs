@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
+use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use tokio::io::{AsyncRead, AsyncWriteExt};
@@ -20,11 +21,12 @@ use super::handshake::{Agreement, Capabilities, Claim};
 use super::message::{self, Answer, Ballot, Class, ClusterStatus, Hello, PeerRequest};
 use super::{CONNECT_WITHIN, Counted, Peers, catch_up};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
-use crate::log::raft::types::{self, TypeConfig, index_and_term};
+use crate::log::raft::types::{self, LogId, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive};
 use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
+use crate::segments::Segments;
 use crate::tls::{PeerTransport, ReadHalf, WriteHalf};
 use crate::types::{LogIndex, Term};
 
@@ -32,8 +34,6 @@ use crate::types::{LogIndex, Term};
 const BEHIND_MAX: Duration = Duration::from_secs(1);
 const BEHIND_POLL: Duration = Duration::from_millis(2);
 const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(5);
-/// Appends up to this size are accepted even on a full disk, because freeing space also takes an entry.
-const SMALL_APPEND_BYTES: usize = 64 << 10;
 
 /// Answers the requests that the cluster layer decides: `Change`, `Join`, `Overview` and `Security`.
 pub(in crate::log) trait ClusterHandler: Send + Sync {
@@ -249,17 +249,35 @@ async fn next_append(
     }
     let Some(frame) = reader.next().await? else { return Ok(None) };
     peers.meters.received.increment(frame.body.len() as u64);
-    // The leader checks only its own disk. Here a full WAL would stop the node, and unwritten segments would fill
-    // memory.
+    let request = append_of(frame, peers, false)?;
+    // The leader needs space only on a majority.
     let began = Instant::now();
-    while frame.body.len() > SMALL_APPEND_BYTES && !segments.has_reserve() {
+    while !has_space(segments, &request, None) && !has_space(segments, &request, last_stored(peers).await) {
         if began.elapsed() >= BEHIND_MAX {
             tracing::debug!("the disk is full: replication to this node pauses until there is space");
             return Err(io::ErrorKind::StorageFull.into());
         }
         tokio::time::sleep(BEHIND_POLL).await;
     }
-    append_of(frame, peers, false).map(Some)
+    Ok(Some(request))
+}
+
+/// Returns whether the disk has space for the entries of an append that come after `stored`. Those without records may
+/// use the minimum free space, because freeing space also takes an entry.
+fn has_space(segments: &Segments, request: &AppendEntriesRequest<TypeConfig>, stored: Option<LogId>) -> bool {
+    let (mut bytes, mut has_records) = (0, false);
+    for entry in request.entries.iter().filter(|entry| Some(entry.log_id) > stored) {
+        if let EntryPayload::Normal(proposal) = &entry.payload {
+            bytes += proposal.bytes() as u64;
+            has_records |= !proposal.entry().command.batches().is_empty();
+        }
+    }
+    bytes == 0 || segments.take_append(bytes, has_records)
+}
+
+/// Returns the last entry of this node's log. A leader sends entries again if their acknowledgement was lost.
+async fn last_stored(peers: &Peers) -> Option<LogId> {
+    peers.cross_check.passed().await?.store.stored().last
 }
 
 /// Decodes an append. `beat` says whether it arrived as a heartbeat, not in an append stream.

@@ -28,6 +28,10 @@ const BEHIND_POLL: Duration = Duration::from_millis(2);
 pub struct InFlight {
     proposals: AtomicUsize,
     bytes: AtomicUsize,
+    /// The bytes of all proposals so far.
+    total_bytes: AtomicU64,
+    /// The disk space that further proposals may use.
+    pub(super) space: super::disk_space::Budget,
     capacity: Notify,
     ended: AtomicU64,
     /// The total latency of the finished proposals.
@@ -66,6 +70,7 @@ impl InFlight {
         }
         self.proposals.fetch_add(1, Ordering::Relaxed);
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
+        self.total_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         Some(Share { of: self.clone(), bytes, began: Instant::now() })
     }
 
@@ -77,6 +82,11 @@ impl InFlight {
     /// Returns the bytes in flight.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns the bytes of all proposals so far, including those in flight.
+    pub(super) fn total_bytes(&self) -> u64 {
+        self.total_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the count and total latency of the finished proposals.

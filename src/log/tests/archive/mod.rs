@@ -22,6 +22,7 @@ mod deletion;
 mod eviction;
 mod idle;
 mod reads;
+mod space;
 mod turned_off;
 mod uploads;
 
