@@ -1,8 +1,7 @@
 //! The replicated part of compaction: which offsets are compacted, and at what time.
 //!
 //! The leader decides when to compact (`leader/cleanup/compaction.rs`). Each replica then rewrites its own segment
-//! files, which are identical. The state does not change: offsets, log starts, producers and deduplication keys stay as
-//! they are.
+//! files. The state does not change: offsets, log starts, producers and deduplication keys stay as they are.
 
 use super::Machine;
 pub use super::command::Compact;
@@ -10,8 +9,8 @@ use super::command::{Effects, FeatureLevel};
 use super::topics::Topic;
 
 impl Machine {
-    /// Returns whether a topic's segments may be merged. Nothing may move its log start, or the files of a replica
-    /// would depend on which of the two it did first.
+    /// Returns whether a topic's segments may be merged. Where the log start moves regularly, the files of a replica
+    /// would often depend on which of the two it did first.
     pub(crate) fn may_merge(&self, topic: &Topic) -> bool {
         self.feature_level >= FeatureLevel::AGEING
             && topic.settings.compact

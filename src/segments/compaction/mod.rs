@@ -1,14 +1,14 @@
 //! The compaction thread. It rewrites sealed segments so that only the last record of each key remains, like Kafka's
 //! `Cleaner`. A Raft entry names the partition, the end offset and the time to use.
 //!
-//! - A segment's result depends only on the entry and on the records from that segment up to the end offset. Every
-//!   replica therefore writes the same bytes, even if older segments were deleted or batches appended meanwhile. There
-//!   is one exception: a batch that cannot be decoded keeps the tombstones after it for as long as it exists, and
-//!   replicas may delete it at different times.
+//! - A segment's result depends on the entry and on the records from that segment up to the end offset. So every
+//!   replica keeps the same newest values, and usually writes the same bytes. Nothing may rely on that, because files
+//!   can differ: a merge leaves out the segments that were deleted before it ran, a batch that cannot be decoded keeps
+//!   the tombstones after it for as long as it exists, a node that lags skips compactions, and codecs change.
 //! - The thread writes draft files. The segment writer installs each segment as soon as it is ready, oldest first
 //!   (`writer/compact.rs`). A reader always finds the newest record of a key.
 //! - The manifest lists unfinished compactions, so they resume after a restart.
-//! - At a damaged segment the compaction stays pending until the segment is repaired (`repair.rs`). On a full disk it
+//! - At a damaged segment the compaction stays pending until the segment is repaired (`repair/`). On a full disk it
 //!   waits. Any other write error stops the node.
 
 mod pass;
@@ -22,7 +22,7 @@ use super::shared::compactor::Step;
 use super::writer::queue::Job;
 use crate::os::Instant;
 use pass::{Ended, Passes};
-pub(super) use rewrite::Rewriting;
+pub(super) use rewrite::{Rewriting, Rewritten};
 
 /// Runs compactions until the compactor is closed.
 pub(super) fn run(shared: &Shared) {

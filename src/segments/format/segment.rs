@@ -75,7 +75,8 @@ impl Kind {
 pub(in crate::segments) struct SegmentName {
     /// The base offset. Compaction does not change it.
     pub base: i64,
-    /// The index of the entry whose compaction wrote the files, or 0 for the original files.
+    /// The index of the entry whose compaction wrote the files, or 0 for the original files. A repair that writes new
+    /// files takes any applied index that is free.
     pub written_by: u64,
 }
 

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::segments::format::segment::Segment;
 use crate::state::command::Compact;
 use crate::types::LogIndex;
 
@@ -22,5 +23,10 @@ impl Pending {
     /// Returns the first offset to merge, if this is a merge.
     pub fn merged_from(&self) -> Option<i64> {
         Compact::merged_from(self.delete_retention_ms)
+    }
+
+    /// Returns whether it may rewrite a segment under the name that this segment already has.
+    pub fn may_write(&self, segment: &Segment) -> bool {
+        segment.compacted.written_by == self.index.0 && segment.compacted.by < self.index.0
     }
 }

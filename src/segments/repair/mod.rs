@@ -1,10 +1,9 @@
 //! Repairs damaged segments.
 //!
-//! - A damaged batch is overwritten with the bytes at the same position of another replica's file. Replicas write
-//!   identical files, and both sides verify the batch first. A crash leaves the batch repaired or still damaged, and no
-//!   manifest changes.
+//! - A damaged batch is overwritten with the bytes at the same position of another replica's identical file. Both sides
+//!   verify the batch first. A crash leaves the batch repaired or still damaged, and no manifest changes.
 //! - A damaged index is rebuilt from the local log file.
-//! - If the other replicas have compacted the segment meanwhile, their result replaces it (`replace.rs`).
+//! - If compaction has left the other replicas with different files, their records replace the segment (`replace.rs`).
 //!
 //! This module does no networking. `log::repair` implements [`Replicas`] and calls [`Segments::repair`].
 

@@ -77,6 +77,9 @@ struct Slot {
     /// The number of the newest work. Work with a lower number must stop.
     newest: u64,
     closed: bool,
+    /// Whether the thread has taken work, and has not come back for more.
+    #[cfg(test)]
+    is_busy: bool,
 }
 
 /// Passes work from the segment writer to the compaction thread, one compaction at a time.
@@ -115,10 +118,30 @@ impl Compactor {
 
     pub fn take(&self) -> Option<Work> {
         let mut slot = self.slot.lock();
+        #[cfg(test)]
+        self.set_busy(&mut slot, false);
         while slot.work.is_none() && !slot.closed {
             self.wake.wait(&mut slot);
         }
-        if slot.closed { None } else { slot.work.take() }
+        let work = if slot.closed { None } else { slot.work.take() };
+        #[cfg(test)]
+        self.set_busy(&mut slot, work.is_some());
+        work
+    }
+
+    #[cfg(test)]
+    fn set_busy(&self, slot: &mut Slot, is_busy: bool) {
+        slot.is_busy = is_busy;
+        self.wake.notify_all();
+    }
+
+    /// Waits until the thread has ended its compaction, also a cancelled one.
+    #[cfg(test)]
+    pub fn await_idle(&self) {
+        let mut slot = self.slot.lock();
+        while slot.is_busy {
+            self.wake.wait(&mut slot);
+        }
     }
 
     /// Waits up to `duration`. Returns true if the work with this number was cancelled or the thread must exit.

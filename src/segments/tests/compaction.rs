@@ -1,9 +1,12 @@
-//! Tests compaction: which records remain, what readers see, crash recovery, and that replicas stay byte-identical.
+//! Tests compaction: which records remain, what readers see, crash recovery, and how far replicas are alike.
 
 use proptest::prelude::*;
 
+use super::damage::from_files;
+use super::repair::{log_at, others};
 use super::transfer::{catch_up, install, receive};
 use super::*;
+use crate::segments::shared::compactor::Hold;
 use crate::state::command::Compact;
 use crate::types::records::sample::{Pair, batch, pairs};
 
@@ -21,11 +24,23 @@ impl World {
         self.publish();
     }
 
-    /// Waits until nothing is left to compact; false if the writer failed.
+    /// Waits until nothing is left to compact. Returns false if the writer failed.
     pub(super) fn settle(&self) -> bool {
-        let (done, waiting) = mpsc::channel();
-        self.segments.shared.queue.push(vec![Job::Settle(done)]);
-        waiting.recv().is_ok()
+        let writer_settles = || {
+            let (done, waiting) = mpsc::channel();
+            self.segments.shared.queue.push(vec![Job::Settle(done)]);
+            waiting.recv().is_ok()
+        };
+        // The writer does not wait for a compaction that it has cancelled, but must then take its last reports.
+        writer_settles() && {
+            self.segments.shared.compactor.await_idle();
+            writer_settles()
+        }
+    }
+
+    /// Returns the records that are not tombstones.
+    pub(super) fn values(&self, of: TopicPartition) -> Vec<Line> {
+        self.lines(of, 900).into_iter().filter(|(_, _, value)| value != "-").collect()
     }
 
     /// All records, as a client reads them that asks for so many bytes at a time.
@@ -68,7 +83,7 @@ fn world(seed: u64) -> World {
 }
 
 /// Every batch is a segment.
-fn world_of_short_segments(seed: u64) -> World {
+pub(super) fn world_of_short_segments(seed: u64) -> World {
     let mut world = World::new(seed);
     world.settings = settings(1);
     world.create(1, "topic", 1);
@@ -128,6 +143,43 @@ fn compaction_keeps_a_tombstone_that_follows_undecodable_records() {
     }
     let read = world.segments.read(OF, world.last_index(), Offset(1), 1, true).unwrap();
     assert_eq!(RecordBatch::stored(read.concat().unwrap()).base_offset(), 1);
+}
+
+/// Returns a replica whose second compaction may drop the tombstone at offset 1. With `restarts`, the node restarts
+/// when that compaction has finished only the first segment.
+fn after_two_compactions(first: RecordBatch, restarts: bool) -> World {
+    let mut world = world_of_short_segments(1);
+    world.append(OF, first);
+    world.append(OF, batch(0, 0, &[(Some("a"), None), (Some("b"), Some("1"))]));
+    world.append(OF, batch(0, 0, &[(Some("c"), Some("1"))]));
+    world.append(OF, batch(0, 0, &[(Some("d"), Some("1"))]));
+    world.compact(3, 0);
+    assert!(world.settle());
+    world.checkpoint().unwrap();
+    // Damage stops the compaction at the second segment.
+    let flip = |world: &World| world.disk.damage(&log_at(world, 1), 65, u8::from(restarts));
+    flip(&world);
+    world.compact(4, DAY_MS);
+    assert!(world.settle());
+    if restarts {
+        assert_eq!(world.segments.compactions(), 1);
+        flip(&world);
+        world = from_files(world);
+        assert!(world.settle());
+    }
+    world.checkpoint().unwrap();
+    world
+}
+
+#[test]
+fn a_compaction_that_resumes_after_a_restart_drops_the_same_tombstones() {
+    let decodable = batch(0, 0, &[(Some("z"), Some("1"))]);
+    for (first, keeps_tombstone) in [(decodable, false), (opaque(1, 900, 7), true)] {
+        let [steady, restarted] = [false, true].map(|restarts| after_two_compactions(first.clone(), restarts));
+        let second = RecordBatch::stored(restarted.fetch(1, 1).unwrap().into());
+        assert_eq!(second.record_count(), 1 + i32::from(keeps_tombstone));
+        assert!(files(&restarted.disk) == files(&steady.disk));
+    }
 }
 
 #[test]
@@ -440,6 +492,8 @@ enum Op {
     Append(Vec<(u8, Option<u16>)>, i16),
     /// Up to this one of the segments that are not appended to, so much later.
     Compact(u8, i64),
+    /// Of the compacted segments, from this one on, so many.
+    Merge(u8, usize),
     Trim(u8),
     Recreate,
 }
@@ -449,6 +503,7 @@ fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
         12 => (prop::collection::vec(record, 1..8), 0..5_i16).prop_map(|(records, codec)| Op::Append(records, codec)),
         4 => (any::<u8>(), 0..DAY_MS).prop_map(|(segment, later)| Op::Compact(segment, later)),
+        2 => (any::<u8>(), 2..6_usize).prop_map(|(first, count)| Op::Merge(first, count)),
         1 => (0..=100_u8).prop_map(Op::Trim),
         1 => Just(Op::Recreate),
     ]
@@ -462,6 +517,10 @@ enum RateController {
     Checkpoint,
     Restart,
     PowerCut,
+    /// Compactions wait, until a step other than `GoOn` or `Flush`.
+    Pause,
+    /// Skips so many entries by a checkpoint, from a node that has or has not carried out its compactions.
+    CatchUp(usize, bool),
 }
 
 fn pace() -> impl Strategy<Value = RateController> {
@@ -472,6 +531,8 @@ fn pace() -> impl Strategy<Value = RateController> {
         2 => Just(RateController::Checkpoint),
         1 => Just(RateController::Restart),
         1 => Just(RateController::PowerCut),
+        3 => Just(RateController::Pause),
+        1 => (1..30_usize, any::<bool>()).prop_map(|(entries, has_compacted)| RateController::CatchUp(entries, has_compacted)),
     ]
 }
 
@@ -501,6 +562,18 @@ fn steps_of(ops: &[Op]) -> Vec<Step> {
                 if sealed > 0 {
                     let upto = segments[usize::from(*number) % sealed].next;
                     let compacted = vec![Compact { of, upto, delete_retention_ms: DAY_MS }];
+                    world.apply(Effects { now_ms, compacted, ..Effects::default() });
+                    world.publish();
+                }
+            }
+            Op::Merge(first, count) => {
+                assert!(world.settle());
+                let mut clean = world.segments.facts(&[of]).remove(0).segments;
+                clean.retain(|segment| segment.compacted);
+                if clean.len() > 1 {
+                    let first = usize::from(*first) % (clean.len() - 1);
+                    let last = clean.len().min(first + count) - 1;
+                    let compacted = vec![Compact::merge(of, clean[first].base..clean[last].next)];
                     world.apply(Effects { now_ms, compacted, ..Effects::default() });
                     world.publish();
                 }
@@ -541,12 +614,32 @@ fn assert_compacted(world: &World, of: TopicPartition) {
     }
 }
 
+/// Returns a node with a checkpoint after these entries.
+fn checkpointed(steps: &[Step], has_compacted: bool) -> World {
+    let mut world = World::new(3);
+    if !has_compacted {
+        world.segments.shared.compactor.close();
+    }
+    for step in steps {
+        world.apply(step.effects.clone());
+        world.publish();
+        assert!(!has_compacted || world.settle());
+    }
+    world.checkpoint().unwrap();
+    world
+}
+
 /// A replica at its own pace; at the end all is compacted and checkpointed, and nobody reads.
 fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
     let mut world = World::new(seed);
-    for (step, pace) in steps.iter().zip(paces.iter().cycle()) {
+    let mut paces = paces.iter().cycle();
+    let mut pauses = Vec::new();
+    while let Some((step, pace)) = steps.get(world.log.len()).zip(paces.next()) {
         world.apply(step.effects.clone());
         world.publish();
+        if !matches!(pace, RateController::GoOn | RateController::Flush | RateController::Pause) {
+            pauses.clear();
+        }
         match pace {
             RateController::GoOn => {}
             RateController::Flush => world.flush(),
@@ -561,8 +654,18 @@ fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
                 let survivor = world.disk.crash();
                 world = world.reopen(survivor);
             }
+            RateController::Pause => pauses.push(Hold::new(&world.segments.shared)),
+            RateController::CatchUp(entries, has_compacted) => {
+                let Some(steps) = steps.get(..world.log.len() + entries) else { continue };
+                let leader = checkpointed(steps, *has_compacted);
+                world.flush();
+                let (staged, _) = receive(&leader, &world);
+                install(&mut world, staged).unwrap();
+                catch_up(&leader, &mut world, steps.len());
+            }
         }
     }
+    drop(pauses);
     assert!(world.settle());
     world.checkpoint().unwrap();
     world.flush();
@@ -571,27 +674,43 @@ fn replica(seed: u64, steps: &[Step], paces: &[RateController]) -> World {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn replicas_are_byte_identical_however_far_their_compactions_were(
+    fn replicas_are_byte_identical_at_any_pace_unless_a_trim_follows_a_merge(
+        mut ops in prop::collection::vec(op(), 1..80),
+        one in prop::collection::vec(pace(), 1..20),
+        other in prop::collection::vec(pace(), 1..20),
+    ) {
+        let mut has_merged = false;
+        ops.retain(|op| {
+            has_merged |= matches!(op, Op::Merge(..));
+            !(has_merged && matches!(op, Op::Trim(_)))
+        });
+        let steps = steps_of(&ops);
+        let one = files(&replica(1, &steps, &one).disk);
+        let other = files(&replica(2, &steps, &other).disk);
+        prop_assert_eq!(one.keys().collect::<Vec<_>>(), other.keys().collect::<Vec<_>>());
+        prop_assert!(one == other, "contents differ");
+    }
+
+    #[test]
+    fn replicas_have_the_same_values_at_any_pace_and_repair_every_file_of_each_other(
         ops in prop::collection::vec(op(), 1..80),
         one in prop::collection::vec(pace(), 1..20),
         other in prop::collection::vec(pace(), 1..20),
     ) {
         let steps = steps_of(&ops);
-        let (one, other) = (replica(1, &steps, &one), replica(2, &steps, &other));
-        // `settle` does not wait for a cancelled compaction, which may still be removing its drafts.
-        let [one, other] = [&one, &other].map(|world| {
-            for _ in 0..1_000 {
-                let found = files(&world.disk);
-                if !found.keys().any(|path| path.ends_with(".cleaned")) {
-                    return found;
-                }
-                std::thread::sleep(std::time::Duration::from_millis(10));
-            }
-            panic!("a draft is never removed: {:?}", files(&world.disk).keys());
-        });
-        prop_assert_eq!(one.keys().collect::<Vec<_>>(), other.keys().collect::<Vec<_>>());
-        prop_assert!(one == other, "contents differ");
+        let one = from_files(replica(1, &steps, &one));
+        let other = from_files(replica(2, &steps, &other));
+        let of = *one.expected.keys().next().expect("there is a topic");
+        let values = one.values(of);
+        for (damaged, intact) in [(&one, &other), (&other, &one)] {
+            prop_assert_eq!(&damaged.values(of), &values);
+            let damaged_files = damaged.damage_every_log();
+            prop_assert!(damaged_files == 0 || damaged.repair(&others(&[intact])));
+            prop_assert_eq!(&damaged.values(of), &values);
+            damaged.checkpoint().unwrap();
+            damaged.assert_intact();
+        }
     }
 }

@@ -10,7 +10,7 @@ use crate::state::command::Compact;
 use crate::types::records::sample::batch;
 
 impl World {
-    fn merge(&mut self, offsets: Range<i64>) -> bool {
+    pub(super) fn merge(&mut self, offsets: Range<i64>) -> bool {
         let compacted = vec![Compact::merge(OF, Offset(offsets.start)..Offset(offsets.end))];
         self.apply(Effects { compacted, ..Effects::default() });
         self.publish();
@@ -47,7 +47,7 @@ fn a_merge_survives_a_power_cut_at_any_step() {
 }
 
 #[test]
-fn a_damaged_segment_that_the_other_replicas_have_merged_is_replaced_by_their_file() {
+fn a_damaged_segment_that_the_other_replicas_have_merged_is_copied_out_of_their_file() {
     let good = merged(1);
     for (base, is_compacted) in [(0, true), (8, true), (12, true), (0, false), (4, false), (12, false)] {
         let world = if is_compacted { compacted(keyed_replica(2)) } else { keyed_replica(2) };

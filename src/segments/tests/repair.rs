@@ -1,11 +1,15 @@
 //! Tests the repair of damaged segments from other replicas.
 
+mod different;
+
 use std::io;
 use std::path::PathBuf;
 
 use super::damage::{BATCH_BYTES, BATCHES, LOG, OF, from_files, replica, timed_replica};
 use super::transfer::install;
 use super::*;
+use crate::segments::format::segment::Kind;
+use crate::segments::format::walk::Walk;
 use crate::testing::until;
 use crate::types::records::sample::batch;
 
@@ -32,6 +36,32 @@ impl World {
         until("a repair is due", || self.segments.is_repair_due());
         self.segments.repair(replicas);
         self.segments.damaged_segments() == 0
+    }
+
+    /// Damages the last batch of each log file, and lists it for repair as a read would. Returns the number of files.
+    pub(super) fn damage_every_log(&self) -> usize {
+        let shared = &self.segments.shared;
+        let partitions: Vec<_> = shared.table.read().values().cloned().collect();
+        let mut count = 0;
+        for partition in partitions {
+            let segments = partition.files.lock().live().to_vec();
+            for segment in segments {
+                let path = shared.files.path(&partition, segment.name(), Kind::Log);
+                self.disk.damage(&path, segment.len - 1, 1);
+                let mut walk = Walk::whole(self.disk.open(&path, false).unwrap(), shared.damage.rules(&segment));
+                let fault = std::iter::from_fn(|| walk.next().transpose()).find_map(Result::err);
+                let _ = shared.report(&partition, &segment, fault.expect("it is damaged"));
+                count += 1;
+            }
+        }
+        assert_eq!(self.segments.damaged_segments(), count);
+        count
+    }
+
+    /// Asserts that the files of the newest checkpoint are intact.
+    pub(super) fn assert_intact(&self) {
+        let found = verify(&self.disk, Path::new(DIR), &mut |_| ()).unwrap();
+        assert!(found.faults.is_empty(), "{:?}", found.faults);
     }
 
     /// Asserts that all files are those of `good`, and that the first log file survives a power cut.

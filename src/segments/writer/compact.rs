@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::queue::ReplaceJob;
 use super::{Stop, Writer};
@@ -190,10 +191,19 @@ impl Writer {
         let is_compacting =
             self.compactions.running.is_some() && self.compactions.waiting.front() == Some(&partition.id);
         let is_unchanged = self.partitions.get(&partition.id).is_some_and(|now| Arc::ptr_eq(now, &partition))
+            && partition.evicted(before.base).is_none()
             && partition.files.lock().live().split_last().is_some_and(|(_, sealed)| sealed.contains(&before));
-        let is_accepted = *held == 0 && !is_compacting && is_unchanged;
+        let takes_name = |pending: &Pending| replaced.new.is_some_and(|new| pending.may_write(&new));
+        let is_name_taken = partition.files.lock().pending.iter().any(takes_name);
+        let is_accepted = *held == 0 && !is_compacting && is_unchanged && !is_name_taken;
         if is_accepted {
+            if replaced.new.is_none_or(|new| new.name() != before.name()) {
+                // The store has the old files, which cannot stand in for the new ones after an eviction.
+                partition.files.lock().archived.remove(&before.base);
+            }
             self.replace(&partition, &replaced)?;
+            // The next checkpoint must list the new files, even if no entry follows.
+            shared.has_new_evictions.store(true, Ordering::Relaxed);
         } else {
             self.discard(&replaced);
         }

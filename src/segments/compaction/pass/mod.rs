@@ -55,6 +55,12 @@ struct Source {
     gone: bool,
 }
 
+impl Source {
+    fn of(segment: &Segment) -> Self {
+        Self { segment: *segment, rewritten: None, gone: false }
+    }
+}
+
 /// A running compaction.
 pub(super) struct Passes<'a> {
     shared: &'a Shared,
@@ -73,20 +79,16 @@ pub(super) struct Passes<'a> {
     logged_at: Instant,
     passes: u32,
     left: u64,
-    /// Whether an earlier batch is, or may be, undecodable. It could hold an older value of any key, so the tombstones
-    /// after it are kept.
+    /// Whether an earlier batch is undecodable. It could hold an older value of any key, so the tombstones after it are
+    /// kept.
     unread: bool,
 }
 
 impl<'a> Passes<'a> {
     pub(super) fn new(shared: &'a Shared, work: Work) -> Self {
-        let source = |segment: &Segment| Source { segment: *segment, rewritten: None, gone: false };
-        let sources = work.segments.iter().map(source).collect();
+        let sources = work.segments.iter().map(Source::of).collect();
         let now = Instant::now();
         let keys = HashMap::new();
-        // Segments that were finished before a restart are not read again, so they may hold an undecodable batch.
-        let done = |segment: &Segment| segment.compacted.by == work.pending.index.0;
-        let unread = work.partition.files.lock().live().iter().any(done);
         let aborted = work.partition.tail.lock().transactions.aborted.clone();
         Self {
             aborted: aborted.by_producer(work.pending.upto),
@@ -101,7 +103,7 @@ impl<'a> Passes<'a> {
             logged_at: now,
             passes: 0,
             left: 0,
-            unread,
+            unread: false,
         }
     }
 
@@ -114,6 +116,7 @@ impl<'a> Passes<'a> {
         if self.work.pending.merged_from().is_some() {
             return self.with_space(Self::merge);
         }
+        self.unread = self.has_finished_undecodable()?;
         let mut from = i64::MIN;
         loop {
             self.passes += 1;
@@ -130,6 +133,37 @@ impl<'a> Passes<'a> {
             let Some(until) = until else { return Ok(()) };
             from = until;
         }
+    }
+
+    /// Returns whether the segments that were finished before a restart or a repair have an undecodable batch. They are
+    /// read only if that decides whether a tombstone goes.
+    fn has_finished_undecodable(&mut self) -> Result<bool, Ended> {
+        if !self.sources.iter().any(|source| self.is_past_horizon(&source.segment)) {
+            return Ok(false);
+        }
+        let is_finished = |segment: &&Segment| segment.compacted.by >= self.work.pending.index.0;
+        let finished = self.work.partition.files.lock().live().iter().filter(is_finished).map(Source::of).collect();
+        let due = std::mem::replace(&mut self.sources, finished);
+        let found = self.has_undecodable();
+        self.sources = due;
+        found
+    }
+
+    fn has_undecodable(&mut self) -> Result<bool, Ended> {
+        for at in 0..self.sources.len() {
+            let Some(mut batches) = self.open(at)? else { continue };
+            while let Some(batch) = self.next(at, &mut batches)? {
+                if !batch.is_control() && each_key(&batch, COMPACTION_UNPACKED_BYTES_MAX, |_| ()).is_err() {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns whether the time of a segment's tombstones is over.
+    fn is_past_horizon(&self, segment: &Segment) -> bool {
+        segment.compacted.by > 0 && segment.compacted.horizon_ms <= self.work.pending.now_ms
     }
 
     /// Maps the keys of uncompacted records from offset `from` on. If the map fills up, returns the offset at which the
@@ -279,8 +313,7 @@ impl<'a> Passes<'a> {
     /// Returns what remains of a batch, by the rules of Kafka's `Cleaner.shouldRetainRecord`. No batch is kept to
     /// preserve producer state, because that state is replicated separately.
     fn filter_batch(&mut self, at: usize, batch: &RecordBatch, until: Option<i64>) -> Filtered {
-        let Compacted { by, horizon_ms, .. } = self.sources[at].segment.compacted;
-        let tombstones_go = by > 0 && horizon_ms <= self.work.pending.now_ms && !self.unread;
+        let tombstones_go = self.is_past_horizon(&self.sources[at].segment) && !self.unread;
         let base = batch.base_offset();
         if batch.is_control() {
             let stays = batch.is_abort_marker() || !tombstones_go;
