@@ -197,8 +197,7 @@ async fn serve(
         opened = crate::net::hold(&sockets, opening) => opened.map_err(|panic| ServerError::Failed(panic.to_string()))??,
         () = signals.stop() => return Ok(()),
     };
-    let Opened { log, reader, segments } = opened;
-    let requests = resources::fit_memory(segments.clone(), reader.clone(), &config.settings);
+    let Opened { log, reader, segments, requests } = opened;
     security.protections.check(&log).map_err(std::io::Error::other)?;
     page::start(exposure, &config, &security, log.clone());
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
@@ -398,6 +397,8 @@ struct Opened {
     log: Log,
     reader: Reader,
     segments: Segments,
+    /// The bytes that unanswered requests may take.
+    requests: Arc<tokio::sync::Semaphore>,
 }
 
 /// Opens the segments and the log. Blocks while the log is replayed.
@@ -414,6 +415,7 @@ fn open_storage(
     segments.set_write_once(settings.segment_write_once);
     let sessions_max = usize::try_from(settings.max_incremental_fetch_session_cache_slots).unwrap_or(0);
     let reader = Reader::new(segments.clone(), sessions_max);
+    let requests = resources::fit_memory(segments.clone(), reader.clone(), settings);
     let waiting = reader.clone();
     let mut listeners = advertised.into_iter();
     let (_, first) = listeners.next().expect("a node has a listener");
@@ -434,7 +436,7 @@ fn open_storage(
     }
     log.change_handover_settings(settings.into());
     log.set_scrub_rate(settings.scrub_bytes_per_second.unsigned_abs());
-    Ok(Opened { log, reader, segments })
+    Ok(Opened { log, reader, segments, requests })
 }
 
 /// Enables reloads, and passes each reload's settings to the running modules.

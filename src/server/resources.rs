@@ -36,28 +36,50 @@ pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
     }
 }
 
-/// Returns the budget for unanswered requests, and keeps it within a fifth of the memory. Keeps the records that wait
-/// for the segment writer within an eighth, and fetch responses too. Overload fills all three.
+/// Keeps unanswered requests within a fifth of the memory. Keeps the records that wait for the segment writer within an
+/// eighth, and fetch responses too. Overload fills all three.
+struct Memory {
+    segments: Segments,
+    reader: Reader,
+    requests: Arc<Semaphore>,
+    /// The bytes that `requests` has in all.
+    permits: usize,
+    /// The limits on unwritten records and on requests, as they are set and as they were fitted last.
+    configured: (usize, usize),
+    fitted: (usize, usize),
+}
+
+impl Memory {
+    fn fit(&mut self) {
+        let Some(limit) = memory_limit().and_then(|limit| usize::try_from(limit).ok()) else { return };
+        let unwritten = self.configured.0.min(limit / 8);
+        let requests = self.configured.1.min(REQUEST_BYTES_MAX.max(limit / 5));
+        if std::mem::replace(&mut self.fitted, (unwritten, requests)) != (unwritten, requests) {
+            let settings = "katomic.segment.unwritten.bytes.max, queued.max.request.bytes";
+            tracing::info!(settings, limit, unwritten, requests, "fitted these settings to the memory limit");
+            self.segments.limit_unwritten(unwritten);
+        }
+        self.reader.limit_responses(limit / 8);
+        // Permits that are in use are taken in a later round.
+        self.requests.add_permits(requests.saturating_sub(self.permits));
+        let taken = self.requests.forget_permits(self.permits.saturating_sub(requests));
+        self.permits = self.permits.max(requests) - taken;
+    }
+}
+
+/// Fits the node to its memory limit before it returns, and then follows that limit. Call it before the log is
+/// replayed, which fills the segment writer's queue. Returns the budget for unanswered requests.
 pub(super) fn fit_memory(segments: Segments, reader: Reader, settings: &Settings) -> Arc<Semaphore> {
-    let (unwritten_max, requests_max) =
-        (bytes(settings.segment_unwritten_bytes_max), bytes(settings.queued_max_request_bytes));
-    let budget = Arc::new(Semaphore::new(requests_max));
-    let (own, mut permits, mut current) = (budget.clone(), requests_max, (unwritten_max, requests_max));
+    let permits = bytes(settings.queued_max_request_bytes);
+    let configured = (bytes(settings.segment_unwritten_bytes_max), permits);
+    let requests = Arc::new(Semaphore::new(permits));
+    let mut memory = Memory { segments, reader, requests: requests.clone(), permits, configured, fitted: configured };
+    memory.fit();
     spawn_boxed(async move {
-        while let Some(limit) = memory_limit().and_then(|limit| usize::try_from(limit).ok()) {
-            let (unwritten, requests) =
-                (unwritten_max.min(limit / 8), requests_max.min(REQUEST_BYTES_MAX.max(limit / 5)));
-            if std::mem::replace(&mut current, (unwritten, requests)) != (unwritten, requests) {
-                let settings = "katomic.segment.unwritten.bytes.max, queued.max.request.bytes";
-                tracing::info!(settings, limit, unwritten, requests, "fitted these settings to the memory limit");
-                segments.limit_unwritten(unwritten);
-            }
-            reader.limit_responses(limit / 8);
-            // Permits that are in use are taken in a later round.
-            own.add_permits(requests.saturating_sub(permits));
-            permits = permits.max(requests) - own.forget_permits(permits.saturating_sub(requests));
+        loop {
             tokio::time::sleep(MEMORY_CHECK_EVERY).await;
+            memory.fit();
         }
     });
-    budget
+    requests
 }
