@@ -206,6 +206,40 @@ def group_lag():
     )
 
 
+def unfit_nodes() -> dict:
+    return graph(
+        "Unfit nodes",
+        "short",
+        "1 while a node judges itself unfit, by cause: its disk is stalled, slow or full, or it gets too little CPU. An "
+        "unfit leader hands over if the fit voters are a majority. One more failure may stop the cluster meanwhile.",
+        ("{{instance}} {{cause}}", "katomic_node_unfit{@} > 0"),
+        steps=True,
+        max=1,
+        noValue="all are fit",
+    )
+
+
+def handovers() -> dict:
+    return graph(
+        "Automatic handovers",
+        "short",
+        "Handovers in the last 5 minutes, by the cause that made the leader unfit, or for the preferred rack.",
+        ("{{cause}}", "sum by (cause) (increase(katomic_leader_handovers_total{@}[5m]))"),
+    )
+
+
+def overload() -> dict:
+    return graph(
+        "Cluster overloaded",
+        "short",
+        "1 while the leader stays although it is unfit, because the leader before it had the same cause. Give all nodes "
+        "more CPU or faster disks, or lower the load.",
+        ("overloaded", "max(katomic_cluster_overloaded{@})"),
+        steps=True,
+        max=1,
+    )
+
+
 def fsync():
     return graph(
         "fsync, p99",
@@ -277,6 +311,9 @@ def overview():
                 ("", 'count(ALERTS{@,alertstate="firing"}) or vector(0)'),
                 bad=1,
             ),
+            unfit_nodes(),
+            handovers(),
+            overload(),
             row("Work"),
             produced_records(),
             graph(

@@ -134,7 +134,7 @@ with_nodes() {
   live metrics
   live panels
   live rules
-  live quiet KatomicNodeDown KatomicNoLeader KatomicPartitionsUnavailable KatomicUnderReplicated KatomicDiskFull
+  live quiet KatomicNodeDown KatomicNoLeader KatomicPartitionsUnavailable KatomicUnderReplicated KatomicDiskFull KatomicNodeUnfit
   KATOMIC_UNSAFE_BYPASS_FSYNC=true "$cluster" --dir "$dir" restart "${others[0]}"
   live firing "KatomicFsyncDisabled=instance:$(address_of "${others[0]}")"
   if mountpoint -q "$dir/node-${others[0]}/data"; then

@@ -47,6 +47,30 @@ groups:
             Nothing is lost, but one more failure may stop the cluster. `katomic cluster status` tells which node is behind, and
             whether it catches up. If it runs and does not: compare its fsync time and CPU with the others' on the dashboard
             Raft & storage.
+      - alert: KatomicNodeUnfit
+        # Over half of the time, and not without a break: a sick node can recover for moments.
+        expr: avg_over_time(katomic_node_unfit[2m]) > 0.5
+        for: 30s
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is unfit: {{ $labels.cause }}"
+          description: >-
+            If it led, it has handed over, unless the fit voters are no majority. One more failure may stop the cluster.
+            `katomic cluster status` shows who leads. For disk_stalled, look at the volume and the kernel's log, and replace the
+            node if the disk stays so. For disk_slow, look for an IOPS or bandwidth limit. For disk_full, see KatomicDiskFull. For
+            cpu_starved, raise the CPU limit, or move other programs away.
+      - alert: KatomicClusterOverloaded
+        expr: max by (job) (katomic_cluster_overloaded) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} is overloaded: its new leader became unfit too"
+          description: >-
+            The leader has the same cause as the one before it, so it stays: the load is too much for any one node.
+            `katomic cluster status` names the cause. Give all nodes more CPU or faster disks, or set quotas for the heaviest
+            producers, which the leader's status page lists under Writers.
       - alert: KatomicLeaderChanges
         # There is one leader, not one of each partition: it may also change every few minutes. An upgrade of all nodes stays below this.
         # As most nodes saw it: one that is new, or was away, hears of all earlier changes at once.

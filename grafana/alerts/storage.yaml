@@ -12,8 +12,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk left"
           description: >-
-            With less than katomic.disk.free.bytes.min (512 MiB with --mode production) a node takes no more writes, and if it leads, nobody
-            can write. Now: lower retention.ms or retention.bytes of the largest topics (dashboard Raft & storage, Size of topics);
+            With less than katomic.disk.free.bytes.min (512 MiB with --mode production) a node stores no more records. Without a majority
+            that has space, nobody can write. Now: lower retention.ms or retention.bytes of the largest topics (dashboard Raft & storage, Size of topics);
             space comes back within five minutes. Or enlarge the volume. Do not delete files of the data directory.
       - alert: KatomicDiskLow
         expr: redpanda_storage_disk_free_bytes and redpanda_storage_disk_free_space_alert >= 1

@@ -15,6 +15,8 @@ tests:
       - {series: 'redpanda_kafka_under_replicated_replicas{job="katomic",instance="a",redpanda_topic="t"}', values: '0x180'}
       - {series: 'redpanda_raft_leadership_changes{job="katomic",instance="a"}', values: '2x90 3x90'}
       - {series: 'katomic_fsync_disabled{job="katomic",instance="a"}', values: '0x180'}
+      - {series: 'katomic_node_unfit{job="katomic",instance="a",cause="disk_stalled"}', values: '0x60 1 0x119'}
+      - {series: 'katomic_cluster_overloaded{job="katomic",instance="a"}', values: '0x180'}
       - {series: 'redpanda_storage_disk_free_bytes{job="katomic",instance="a"}', values: '500000000000-1000000x180'}
       - {series: 'redpanda_storage_disk_free_space_alert{job="katomic",instance="a"}', values: '0x180'}
       - {series: 'katomic_raft_fsync_latency_seconds_bucket{job="katomic",instance="a",le="0.05"}', values: '0+1000x180'}
@@ -102,6 +104,32 @@ tests:
       - expr: *firing
         eval_time: 6m
         exp_samples: [{labels: '{alertname="KatomicUnderReplicated",severity="warning"}', value: 1}]
+  - name: a node is unfit for good, one for most of the time, and one for a moment
+    interval: 30s
+    input_series:
+      - {series: 'katomic_node_unfit{job="katomic",instance="a",cause="disk_stalled"}', values: '0x4 1x9 0x10'}
+      - {series: 'katomic_node_unfit{job="katomic",instance="a",cause="cpu_starved"}', values: '0x25'}
+      - {series: 'katomic_node_unfit{job="katomic",instance="b",cause="cpu_starved"}', values: '0x4 1 1 1 0 1 1 1 0 1 1 0x10'}
+      - {series: 'katomic_node_unfit{job="katomic",instance="c",cause="disk_slow"}', values: '0x4 1 0x19'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - expr: 'count by (alertname, instance, cause, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="KatomicNodeUnfit",instance="a",cause="disk_stalled",severity="warning"}', value: 1}
+          - {labels: '{alertname="KatomicNodeUnfit",instance="b",cause="cpu_starved",severity="warning"}', value: 1}
+      - {expr: *firing, eval_time: 9m, exp_samples: []}
+  - name: the cluster is overloaded for a minute
+    interval: 30s
+    input_series:
+      - {series: 'katomic_cluster_overloaded{job="katomic",instance="a"}', values: '0 1x4 0x4'}
+      - {series: 'katomic_cluster_overloaded{job="katomic",instance="b"}', values: '0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m, exp_samples: []}
+      - expr: *firing
+        eval_time: 90s
+        exp_samples: [{labels: '{alertname="KatomicClusterOverloaded",severity="warning"}', value: 1}]
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
   - name: an upgrade of three nodes is not an alarm; a leader every three minutes is
     interval: 1m
     input_series:

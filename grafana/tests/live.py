@@ -13,6 +13,7 @@ from prometheus import Prometheus, dashboards, filled_in
 
 # Panels and rules that rightly show nothing in a healthy cluster: name, and why.
 EMPTY = {
+    "overview: Unfit nodes, {{instance}} {{cause}}": "all nodes are fit",
     "KatomicLoginsFail": "the cluster has no SASL",
     "KatomicAclDenials": "the cluster has no authorizer",
     "KatomicCertificateExpiresSoon": "the cluster has no TLS",
@@ -94,6 +95,9 @@ METRICS = {
     "katomic_fetch_limit_bytes_per_second": (),
     "katomic_network_full": (),
     "katomic_follower_stale": (),
+    "katomic_node_unfit": ("cause",),
+    "katomic_leader_handovers_total": ("cause",),
+    "katomic_cluster_overloaded": (),
     "katomic_reader_moves_total": ("reason",),
     "katomic_fsync_disabled": (),
     "process_cpu_seconds_total": (),

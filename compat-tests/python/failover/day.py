@@ -24,7 +24,7 @@ EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 # This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
-# reads from followers, stuck producer, lost transaction or damage that lasts. promtool's tests alone show these.
+# reads from followers, stuck producer, lost transaction, overload or damage that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
@@ -33,7 +33,8 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicAtomicReceiptsEvicted", "KatomicManyAbortedTransactions", "KatomicReplicasDiffer", "KatomicSegmentDamaged",
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
              "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
-             "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader"}
+             "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader",
+             "KatomicClusterOverloaded"}
 
 began = time.monotonic()
 
@@ -188,7 +189,7 @@ class Day:
         """The node follows for a while from memory, and takes no checkpoint. Its last one is dated back: nobody waits for a day."""
         node = follower()
         manifest = disk_of(node) / "katomic" / "topics" / "manifest"
-        self.expect(address(node), "KatomicCheckpointOld")
+        self.expect(address(node), "KatomicCheckpointOld", "KatomicNodeUnfit")
         cluster("stop", node)
         old = time.time() - 2 * 86400
         os.utime(manifest, (old, old))
