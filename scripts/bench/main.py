@@ -40,7 +40,7 @@ def parser() -> argparse.ArgumentParser:
     flags.add_argument("--resume", nargs="?", const="", metavar="DIR", help="go on with the newest run, or that in DIR")
     flags.add_argument("--keep", action="store_true", help="keep the last data directories of Katomic")
     wide = flags.add_argument_group("limited links, for the stages wide and wide-katomic")
-    wide.add_argument("--megabits", type=float, help=f"what each node can send in a second (default: {Links.megabits})")
+    wide.add_argument("--megabits", type=float, help=f"each link's rate in both directions (default: {Links.megabits})")
     wide.add_argument("--queue-ms", type=float, help=f"the length of each link's queue (default: {Links.queue_ms})")
     wide.add_argument("--congestion", choices=("cubic", "bbr"), help=f"TCP's algorithm (default: {Links.congestion})")
     wide.add_argument("--settle", type=float, help=f"seconds before the groups are measured (default: {Links.settle})")

@@ -110,7 +110,7 @@ def katomic(setup: Setup, out: Path, keep: bool = False) -> Iterator[Katomic]:
 
 @contextlib.contextmanager
 def shaped(megabits: int, out: Path) -> Iterator[Server]:
-    """Runs three nodes in network namespaces. A token bucket limits what each sends. It needs root."""
+    """Runs three nodes in network namespaces. Token buckets limit what each sends and receives. It needs root."""
     folder = out / "shaped"
     script = [Path(__file__).parents[1] / "cluster.sh", "--dir", folder]
     try:
@@ -121,6 +121,7 @@ def shaped(megabits: int, out: Path) -> Iterator[Server]:
         for node in (1, 2, 3):
             bucket = f"tbf rate {megabits}mbit burst 128kb latency 50ms"
             run(*f"tc -n {facts['TAG']}n{node} qdisc add dev eth0 root {bucket}".split())
+            run(*f"tc qdisc add dev {facts['TAG']}h{node} root {bucket}".split())
         run(os.environ["KATOMIC_BIN"], "topic", "create", "ready", "--bootstrap", address)
         yield Server(address, [int(file.read_text()) for file in folder.glob("node-*/pid")])
     finally:

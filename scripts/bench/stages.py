@@ -226,7 +226,7 @@ def limited_links(stage: Stage, has_kafka: bool = True) -> None:
     # --help works without confluent-kafka.
     import wide
 
-    if missing := lacks("root") or lacks("ip"):
+    if missing := lacks("root") or lacks("ip") or lacks("nft"):
         raise SystemExit(f"limited links need {missing}")
     form, programs = stage.form, {"katomic": os.environ["KATOMIC_BIN"]}
     programs |= ({"kafka": ""} if has_kafka else {}) | ({"baseline": form.baseline} if form.baseline else {})

@@ -5,7 +5,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.network import Network
+from links import Links
 from pytest import mark, raises
+from wide import Site
 
 pytestmark = [mark.stage("limited-links"), mark.full, mark.needs("root", "ip", "nft", "openssl")]
 MEGABYTE = 1_000_000
@@ -37,6 +39,42 @@ def test_limits_hold_for_hosts_and_not_for_the_test(case):
         limit(None)
     seconds_for_a_megabyte(network.tester, server)
     assert server.sent_bytes() // MEGABYTE == client.received_bytes() // MEGABYTE == 2
+
+
+def test_a_limited_link_receives_one_link_from_all_senders_together(case):
+    network = Network(case)
+    receiver, first, second = (network.host() for _ in range(3))
+    for host in receiver, first, second:
+        host.limit_link(8)
+    from_first, began = receiver.count_from([first]), time.monotonic()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda sender: seconds_for_a_megabyte(receiver, sender), (first, second)))
+    assert time.monotonic() - began > 1.9
+    assert (from_first() // MEGABYTE, receiver.received_bytes() // MEGABYTE) == (1, 2)
+    assert seconds_for_a_megabyte(network.host(), receiver) > 0.95
+
+
+def test_limit_nodes_leaves_receiving_unlimited(case):
+    network = Network(case)
+    node, client = network.node_host(), network.host()
+    # A megabyte would take 20 s, and its acknowledgements fit into the burst.
+    network.limit_nodes(0.4)
+    assert seconds_for_a_megabyte(node, client) < 10
+
+
+def test_the_benchmark_limits_what_each_node_and_each_consumer_receives(case):
+    network, links = Network(case), Links(megabits=8)
+    site = Site(network, links, 3, "katomic", case.binary)
+    site.create("backlog", 6, 30 * MEGABYTE)
+    assert sum(count() for count in site.from_peers) // (30 * MEGABYTE) == 2, "each record went to two followers"
+    site.limit(links.queue_ms)
+    unlimited = network.host()
+    for host in site.hosts[0], site.readers[-1], site.writers:
+        assert seconds_for_a_megabyte(host, unlimited) > 0.95
+    with site.clients(site.readers, "read", "backlog") as readers:
+        readers(2)
+        case.wait("records on two hosts", lambda: all(it.received_bytes() > MEGABYTE for it in site.readers[:2]))
+    assert site.readers[2].received_bytes() < 10_000
 
 
 @mark.parametrize(("reject", "error"), [(False, TimeoutError), (True, ConnectionRefusedError)])

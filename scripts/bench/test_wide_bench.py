@@ -8,6 +8,6 @@ from pytest import mark
 @mark.full
 @mark.alone
 @mark.profile("release")
-@mark.needs("root", "ip", "java", "go", "make")
+@mark.needs("root", "ip", "nft", "java", "go", "make")
 def test_every_row_of_limited_links_gives_figures(binary, size):
     shell(f"scripts/bench.sh --quick --only wide {size.flags}", KATOMIC_BIN=binary)

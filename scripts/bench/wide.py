@@ -1,4 +1,4 @@
-"""Measures reads and writes while each node has a limited link: see "Limited links" in docs/benchmarks.md."""
+"""Measures reads and writes while each host has a limited link: see "Limited links" in docs/benchmarks.md."""
 
 import contextlib
 import functools
@@ -36,7 +36,7 @@ Clients = Callable[[int], list[int]]
 
 
 class Site(Server):
-    """A cluster and its clients' hosts. Without a program, it is Apache Kafka."""
+    """A cluster, a host for each consumer, and one for the producers. Without a program, it is Apache Kafka."""
 
     def __init__(self, network: Network, links: Links, nodes: int, label: str, program: str) -> None:
         self.case, self.links, self.label = network.case, links, label
@@ -50,7 +50,9 @@ class Site(Server):
         else:
             super().__init__(*networked_kafka(network, nodes, KAFKA_SETTINGS))
         self.replicas = nodes if program else 3
-        self.hosts, self.readers, self.writers = network.node_hosts[-nodes:], network.host(), network.host()
+        self.hosts, self.writers = network.node_hosts[-nodes:], network.host()
+        self.readers = [network.host() for _ in range(max(*GROUPS, FRANZ_READERS))]
+        self.from_peers = [host.count_from([peer for peer in self.hosts if peer is not host]) for host in self.hosts]
         self.errors: list[KafkaError] = []
         self.settings = {
             "bootstrap.servers": self.address,
@@ -77,13 +79,14 @@ class Site(Server):
         self.flush(producer)
 
     def limit(self, queue_ms: float) -> None:
-        for host in self.hosts:
-            host.limit_sending(self.links.megabits, queue_ms)
+        for host in *self.hosts, *self.readers, self.writers:
+            host.limit_link(self.links.megabits, queue_ms)
 
     @contextlib.contextmanager
-    def clients(self, host: Host, work: str, topic: str) -> Iterator[Clients]:
+    def clients(self, hosts: list[Host], work: str, topic: str) -> Iterator[Clients]:
         command = [sys.executable, "-B", Path(__file__).with_name("wide_client.py"), work, self.address, topic]
-        process = host.spawn(f"{self.label}-{work}", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        command += [host.path for host in hosts]
+        process = self.case.spawn(f"{self.label}-{work}", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
 
         def ask(count: int) -> list[int]:
             assert process.child.stdin and process.child.stdout
@@ -117,9 +120,9 @@ class Site(Server):
 
         def counts() -> dict[str, int]:
             sent = {f"node_{number}": host.sent_bytes() for number, host in enumerate(self.hosts, 1)}
-            received = self.readers.received_bytes()
+            received = sum(host.received_bytes() for host in self.readers)
             # Acknowledgements come in steps of megabytes, and run ahead of a follower that lags.
-            replicated = (sum(sent.values()) - received - self.writers.received_bytes()) // (self.replicas - 1)
+            replicated = sum(count() for count in self.from_peers) // (self.replicas - 1)
             return sent | {"received": received, "replicated": replicated, "records": sum(clients(0))}
 
         figures: Metrics = {}
@@ -138,7 +141,7 @@ class Site(Server):
         # The first write waits for what the last turn has left in flight.
         self.small_writes(0)
         alone = run.metrics["idle/write_ms"] = statistics.median(self.small_writes(seconds / 6))
-        with self.clients(self.writers, "write", "bulk") as bulk:
+        with self.clients([self.writers], "write", "bulk") as bulk:
             with self.clients(self.readers, "read", "backlog") as readers:
                 for count in groups:
                     readers(count)
@@ -165,9 +168,14 @@ class Site(Server):
 
     def franz_go(self, program: Path, seconds: float) -> Run:
         self.limit(self.links.queue_ms)
-        flags = f"-bootstrap {self.address} -topic many -readers {FRANZ_READERS} -duration {seconds}s".split()
+        flags = f"-bootstrap {self.address} -topic many -duration {seconds}s".split()
+
+        def read(host: Host) -> list[int]:
+            return list(map(int, host.run(program, *flags, seconds=seconds + 120).split()))
+
         begin = Sample.of(self)
-        delivered, received = map(int, self.readers.run(program, *flags, seconds=seconds + 120).split())
+        with ThreadPoolExecutor(FRANZ_READERS) as pool:
+            delivered, received = map(sum, zip(*pool.map(read, self.readers[:FRANZ_READERS]), strict=True))
         end = Sample.of(self)
         cores = (end.cpu_seconds - begin.cpu_seconds) / (end.at - begin.at)
         return Run({"franz/share": delivered / received, "franz/cores": cores}, stolen=end.stolen_since(begin))

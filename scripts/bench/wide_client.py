@@ -1,7 +1,8 @@
 """librdkafka's groups and bulk producers for wide.py, in a process that can be killed with its requests in flight.
 
-usage: wide_client.py read|write BOOTSTRAP TOPIC
+usage: wide_client.py read|write BOOTSTRAP TOPIC NAMESPACE...
 
+Each client runs in the next of the network namespaces.
 Each line of input is the number of clients that should run. The answer has the bytes that each has read or written.
 """
 
@@ -11,6 +12,7 @@ import threading
 import uuid
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from harness.network import enter
 
 RECORD_BYTES = 100_000
 # Enough for a full batch to each partition.
@@ -18,7 +20,9 @@ BUFFERED_RECORDS = 120
 
 
 class Client:
-    def __init__(self, work: str, bootstrap: str, topic: str) -> None:
+    def __init__(self, work: str, bootstrap: str, topic: str, namespace: str) -> None:
+        # A thread stays in the namespace in which it was started, and so do those of librdkafka.
+        enter(namespace)
         self.settings, self.topic = {"bootstrap.servers": bootstrap}, topic
         self.bytes, self.started = 0, threading.Event()
         threading.Thread(target={"read": self.read, "write": self.write}[work], daemon=True).start()
@@ -62,9 +66,10 @@ def fail(thread: threading.ExceptHookArgs) -> None:
 
 def main() -> None:
     threading.excepthook = fail
+    work, bootstrap, topic, *namespaces = sys.argv[1:]
     clients: list[Client] = []
     for line in sys.stdin:
-        clients += [Client(*sys.argv[1:]) for _ in range(int(line) - len(clients))]
+        clients += [Client(work, bootstrap, topic, namespaces[at]) for at in range(len(clients), int(line))]
         if not all(client.started.wait(120) for client in clients):
             sys.exit("a client did not start within two minutes")
         print(*(client.bytes for client in clients), flush=True)

@@ -1,4 +1,4 @@
-"""Nodes and clients in network namespaces, with limited links. It needs root, ip, and for cuts nft.
+"""Nodes and clients in network namespaces, with limited links. It needs root, ip, and for cuts and counters nft.
 
     network = Network(case)
     cluster = network.cluster(3).start()
@@ -19,7 +19,8 @@ import contextlib
 import ctypes
 import json
 import os
-from collections.abc import Iterator, Sequence
+import uuid
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -38,6 +39,12 @@ BURST_MS, BURST_BYTES_MIN = 2, 20_000
 def call_libc(name: str, *arguments: int) -> None:
     if getattr(ctypes.CDLL(None, use_errno=True), name)(*arguments):
         raise OSError(ctypes.get_errno(), f"{name}: {os.strerror(ctypes.get_errno())}")
+
+
+def enter(path: str) -> None:
+    """Moves the thread into the namespace with this `path`, for good. Other processes than the test's use it."""
+    with open(path) as namespace:
+        call_libc("setns", namespace.fileno(), CLONE_NEWNET)
 
 
 @contextlib.contextmanager
@@ -114,6 +121,11 @@ class Host(Namespace):
     def limit_receiving(self, megabits: float | None, queue_ms: float = 50) -> None:
         self.limit("inward", megabits, queue_ms)
 
+    def limit_link(self, megabits: float | None, queue_ms: float = 50) -> None:
+        """Limits both directions, each with its own rate and queue, as on a full-duplex link."""
+        self.limit_sending(megabits, queue_ms)
+        self.limit_receiving(megabits, queue_ms)
+
     def limit(self, device: str, megabits: float | None, queue_ms: float) -> None:
         queue = "pfifo"
         if megabits is not None:
@@ -127,6 +139,13 @@ class Host(Namespace):
 
     def received_bytes(self) -> int:
         return self.passed_bytes("inward")
+
+    def count_from(self, senders: Sequence["Host"]) -> Callable[[], int]:
+        """Returns a counter of the bytes that arrive from these hosts from now on. It leaves out dropped packets."""
+        table, addresses = f"count{uuid.uuid4().hex}", ", ".join(sender.address for sender in senders)
+        chain = f"chain input {{ type filter hook input priority 0; ip saddr {{ {addresses} }} counter; }}"
+        self.run("nft", "-f", "-", stdin=f"table ip {table} {{\n{chain}\n}}\n")
+        return lambda: int(self.run("nft", "list", "table", "ip", table).partition(" bytes ")[2].split()[0])
 
     def passed_bytes(self, device: str) -> int:
         with self.gateway.entered():
@@ -177,7 +196,7 @@ class Network:
         return cluster
 
     def limit_nodes(self, megabits: float | None, queue_ms: float = 50) -> None:
-        """Limits what each node sends, to clients and to other nodes together."""
+        """Limits what each node sends, to clients and to other nodes together. Receiving stays as it is."""
         for host in self.node_hosts:
             host.limit_sending(megabits, queue_ms)
 
