@@ -545,6 +545,13 @@ def raft():
                 ("node {{peer}}", "max by (peer) (katomic_raft_replication_lag_entries{@})"),
             ),
             graph(
+                "Time behind the leader",
+                "s",
+                "The age of the oldest committed entry that each follower lacks. From 2 s on it is out of sync: stop no "
+                "other node until it is back.",
+                ("node {{peer}}", "max by (peer) (katomic_raft_replication_lag_seconds{@})"),
+            ),
+            graph(
                 "Committed but not applied",
                 "short",
                 "Entries that a node knows to be committed and has not applied yet. Thousands for longer than a "

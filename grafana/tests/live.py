@@ -80,6 +80,7 @@ METRICS = {
     "katomic_raft_commit_index": (),
     "katomic_raft_applied_index": (),
     "katomic_raft_replication_lag_entries": ("peer",),
+    "katomic_raft_replication_lag_seconds": ("peer",),
     "katomic_raft_append_latency_seconds_bucket": ("le",),
     "katomic_raft_fsync_latency_seconds_bucket": ("le",),
     "katomic_raft_snapshot_last_success_timestamp_seconds": (),

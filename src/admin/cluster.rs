@@ -1,7 +1,7 @@
 //! Endpoints that show and change the cluster's membership. `log` implements the changes ([`Change`]).
 //!
 //! - `GET /v1/cluster/status` returns the leader, this node's feature levels, and each member with its progress,
-//!   `is_down`, `disk` and `reads`. `store` has the state of the object store and the backup.
+//!   `lag_ms`, `is_down`, `unfit`, `disk` and `reads`. `store` has the state of the object store and the backup.
 //! - `POST /v1/cluster/nodes` with `{"address": "host:port", "node_id": 4}` adds a node. The id is optional.
 //! - `DELETE /v1/cluster/nodes/{id}`, or `PUT` or `POST /v1/brokers/{id}/decommission`, removes a node.
 //! - `POST /v1/cluster/transfer_leadership` with `{"to": 2}` moves leadership. The target is optional.
@@ -20,7 +20,7 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{AdminState, Modules};
+use super::{AdminState, Modules, fitness};
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::membership::{Change, Changed, MembershipError};
 use crate::log::peers::store_report::StoreReport;
@@ -61,6 +61,7 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
     value["store"] = store_status(&store);
     value["store"]["problems"] = store.problems().into_iter().map(|(_, message)| message).collect();
     value["link_problem"] = json!(super::link::problem(&rooms.log).map(|(_, message)| message));
+    value["overloaded"] = fitness::cause(store.overloaded);
     let maintenance = rooms.log.maintenance();
     for member in value["members"].as_array_mut().into_iter().flatten() {
         let own = maintenance.filter(|maintenance| member["node_id"] == maintenance.node_id);
@@ -70,6 +71,8 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
         member["is_down"] = json!(answer.is_none() && !(is_from_leader && member["in_sync"] == true));
         member["disk"] = json!(answer);
         let reads = store.reads.iter().find(|reads| member["node_id"] == reads.node_id);
+        member["unfit"] = member["node_id"].as_u64().map_or(Value::Null, |id| fitness::of_node(&store, id));
+        member["lag_ms"] = json!(member["node_id"].as_u64().and_then(|id| store.lag_ms.get(&id)));
         member["reads"] = json!(reads);
     }
     value

@@ -9,26 +9,29 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use super::AdminState;
 use super::cluster::{log, maintenance_status, refused, store_status};
+use super::{AdminState, fitness};
 use crate::config::address::Address;
 use crate::log::cluster::maintenance::Maintenance;
 use crate::log::cluster::probe::Reached;
-use crate::log::{LogStatus, Member};
+use crate::log::peers::store_report::StoreReport;
+use crate::log::{Log, LogStatus, Member};
 use crate::state::Machine;
 use crate::state::topics::Topic;
 
 /// The number of partitions that a response lists by name. The rest are only counted.
 const NAMED_MAX: usize = 128;
-/// How long the health overview waits for the disk status of another node.
-const PROBE_WITHIN: Duration = Duration::from_millis(500);
+/// How long the health overview waits for a node that is in sync. One that gets little CPU time answers late.
+const PROBE_WITHIN: Duration = Duration::from_millis(1_500);
+/// How long it waits for any other node, which may be down.
+const PROBE_OTHERS_WITHIN: Duration = Duration::from_millis(500);
 
 fn status(state: &AdminState) -> Option<LogStatus> {
     state.rooms.get().map(|rooms| rooms.log.status())
 }
 
-/// `/v1/status/ready`. A full disk is reported but does not fail it: taking the node out of service would also stop the
-/// reads and the deletions that free space.
+/// `/v1/status/ready`. A full disk or another cause of unfitness is reported but does not fail it: taking the node out
+/// of service would also stop the reads and the deletions that free space, and overload would take out every node.
 pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>) {
     let (code, word) = match status(&state) {
         Some(status) if status.leader_there().is_none() => (StatusCode::SERVICE_UNAVAILABLE, "no leader"),
@@ -39,6 +42,9 @@ pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>)
     let mut answer = json!({ "status": word });
     if let Some(disk) = state.rooms.get().map(|rooms| rooms.log.disk_status()).filter(|disk| disk.is_full) {
         answer["disk"] = json!(disk);
+    }
+    if let Some(cause) = state.rooms.get().and_then(|rooms| rooms.log.unfit()) {
+        answer["unfit"] = fitness::cause(Some(cause));
     }
     (code, Json(answer))
 }
@@ -57,20 +63,33 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
     }
     reasons.extend(state.rooms.get().and_then(|rooms| super::link::problem(&rooms.log)).map(|(reason, _)| reason));
     let status = status(&state).unwrap_or_default();
-    // Nodes that are out of sync are reported anyway, and may not answer.
-    let in_sync = |id| status.members.iter().any(|member| member.node_id == id && member.in_sync);
     let (disks, store) = match state.rooms.get() {
-        Some(rooms) => rooms.log.probe(in_sync, PROBE_WITHIN).await,
+        Some(rooms) => probe(&rooms.log, &status).await,
         None => Default::default(),
     };
     let mut health = health(&status, partitions, &disks);
     reasons.extend(store.problems().into_iter().map(|(reason, _)| reason));
+    reasons.extend(fitness::reasons(&store));
     health["store"] = store_status(&store);
+    health["nodes_unfit"] = fitness::unfit_nodes(&store);
+    health["overloaded"] = fitness::cause(store.overloaded);
     for reason in reasons {
         health["is_healthy"] = json!(false);
         health["unhealthy_reasons"].as_array_mut().into_iter().for_each(|reasons| reasons.push(json!(reason)));
     }
     Json(health)
+}
+
+/// Asks all members. Of those that are out of sync, it takes only whether they answer, their disks and their fitness.
+async fn probe(log: &Log, status: &LogStatus) -> (Reached, StoreReport) {
+    let has_leader = status.leader_there().is_some();
+    let in_sync = |id| status.members.iter().any(|member| member.node_id == id && member.in_sync);
+    let within = if has_leader { PROBE_WITHIN } else { PROBE_OTHERS_WITHIN };
+    let ((mut reached, mut report), (others, of_others)) =
+        tokio::join!(log.probe(in_sync, within), log.probe(|id| !in_sync(id), PROBE_OTHERS_WITHIN));
+    reached.extend(others);
+    report.merge(StoreReport { unfit: of_others.unfit, ..StoreReport::default() });
+    (reached, report)
 }
 
 /// All partitions of the cluster. They share one leader and one set of followers, so a problem affects all or none.
@@ -114,6 +133,12 @@ fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value 
     if !full.is_empty() {
         reasons.push("disk_full");
     }
+    // `nodes_down` has these too, because scripts wait for it to be empty before they stop the next node.
+    let answering: Vec<u64> =
+        behind.iter().copied().filter(|id| status.leader_there().is_some() && disks.contains_key(id)).collect();
+    if !answering.is_empty() {
+        reasons.push("nodes_behind");
+    }
     let leaderless = partitions.affected(status.leader_there().is_none());
     let under_replicated = partitions.affected(!behind.is_empty());
     json!({
@@ -122,6 +147,7 @@ fn health(status: &LogStatus, partitions: Partitions, disks: &Reached) -> Value 
         "controller_id": status.leader_there().map_or(-1, |id| id as i64),
         "all_nodes": nodes,
         "nodes_down": behind,
+        "nodes_behind": answering,
         "nodes_with_full_disk": full,
         "leaderless_count": leaderless.0,
         "leaderless_partitions": leaderless.1,
@@ -221,6 +247,19 @@ mod tests {
             let expected = json!({ "count": 7, "leaderless": leaderless, "under_replicated": lagging });
             assert_eq!(summary(&status, &Partitions { count: 7, named: Vec::new() }), expected);
         }
+    }
+
+    #[test]
+    fn a_voter_that_is_out_of_sync_is_behind_if_it_answers() {
+        let member = |node_id| Member { node_id, voter: node_id < 4, in_sync: node_id == 1, ..Member::default() };
+        let mut status = LogStatus { leader: Some(1), members: (1..=4).map(member).collect(), ..LogStatus::default() };
+        let reached = Reached::from([(1, None), (2, None), (4, None)]);
+        let seen = health(&status, Partitions::default(), &reached);
+        let fields = ["is_healthy", "nodes_behind", "nodes_down"];
+        assert_eq!(fields.map(|name| &seen[name]), [&json!(false), &json!([2]), &json!([2, 3])]);
+        assert_eq!(seen["unhealthy_reasons"], json!(["nodes_down", "under_replicated_partitions", "nodes_behind"]));
+        status.leader = None;
+        assert_eq!(health(&status, Partitions::default(), &reached)["nodes_behind"], json!([]));
     }
 
     #[test]

@@ -27,6 +27,7 @@
 mod auth;
 pub mod cluster;
 mod deploy;
+mod fitness;
 mod group_lag;
 pub mod groups;
 pub mod health;
@@ -109,9 +110,10 @@ pub(crate) async fn serve_secured(
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
     let lag = Arc::<page::lag::History>::default();
-    // Dropping the set ends its task.
+    // Dropping the set ends its tasks.
     let mut sampler = tokio::task::JoinSet::new();
     sampler.spawn(page::lag::sample(state.clone(), lag.clone()));
+    sampler.spawn(page::activity::sample(state.clone()));
     let router: Router = Router::new()
         .route("/v1/config/log_level", get(loggers::filter))
         .route("/v1/config/log_level/{module}", put(loggers::set))

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use super::output::{Output, write_stdout};
+use super::output::{Output, why_unfit, write_stdout};
 use super::{http, login};
 
 /// Whom to ask.
@@ -23,10 +23,15 @@ pub fn run(args: &HealthArgs) -> ExitCode {
         Ok((200, response)) if response["disk"]["is_full"] == true => {
             (true, format!("ready, but {}", super::cluster::full_disk(&response["disk"])))
         }
+        Ok((200, response)) if response["unfit"].is_object() => {
+            (true, format!("ready, but unfit: {}", why_unfit(&response["unfit"])))
+        }
         Ok((200, _)) => (true, "ready".to_owned()),
         Ok((status, response)) => {
             let why = response["status"].as_str().map_or_else(|| status.to_string(), str::to_owned);
-            (false, format!("not ready: {why}"))
+            let unfit = Some(&response["unfit"]).filter(|unfit| unfit.is_object());
+            let unfit = unfit.map(|unfit| format!(", and unfit: {}", why_unfit(unfit)));
+            (false, format!("not ready: {why}{}", unfit.unwrap_or_default()))
         }
         Err(error) => (false, format!("not reached at {}: {error}", args.admin_addr)),
     };

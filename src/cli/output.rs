@@ -169,6 +169,12 @@ pub(super) fn summary(results: impl Iterator<Item = Result<String, String>>) -> 
     }
 }
 
+/// Describes a cause of unfitness from its fields in the admin API.
+pub(super) fn why_unfit(unfit: &Value) -> String {
+    let field = |name: &str| escape::line(unfit[name].as_str().unwrap_or_default());
+    format!("{} ({})", field("message"), field("cause"))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;

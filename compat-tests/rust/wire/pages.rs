@@ -1,5 +1,6 @@
 //! The admin port's status page and log levels, and the events that a node logs.
 
+mod activity;
 mod commits;
 mod details;
 mod entries;

@@ -5,6 +5,8 @@
 //! replicas, while every node reports its own offsets. A node that knows no leader reports the totals too, because
 //! otherwise no node would report the unavailable partitions.
 
+use std::time::Duration;
+
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 use super::family::{self, Family};
@@ -65,6 +67,16 @@ pub(super) fn lags_page(lags: &[(u64, u64)]) -> String {
         Family::gauge("katomic_raft_replication_lag_entries", "Raft entries by which a peer lags the leader");
     for (peer, lag) in lags {
         family.add(&format!("peer=\"{peer}\""), *lag as f64);
+    }
+    family::page(&[family])
+}
+
+/// Renders the same lag in time.
+pub(super) fn lag_times_page(lags: &[(u64, Duration)]) -> String {
+    let help = "Age of the oldest committed entry that a peer lacks";
+    let mut family = Family::gauge("katomic_raft_replication_lag_seconds", help);
+    for (peer, lag) in lags {
+        family.add(&format!("peer=\"{peer}\""), lag.as_secs_f64());
     }
     family::page(&[family])
 }

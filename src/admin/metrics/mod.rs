@@ -6,6 +6,7 @@
 mod cluster;
 mod family;
 mod groups;
+mod last_known;
 mod link;
 pub(crate) mod process;
 mod queues;
@@ -28,6 +29,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 use super::AdminState;
 use crate::config::Config;
+use last_known::LastKnown;
 
 /// Buckets in seconds, from 50 µs (a fast fdatasync) to 10 s.
 const LATENCY_BUCKETS: &[f64] = &[
@@ -43,6 +45,7 @@ pub struct Exporter {
     handle: PrometheusHandle,
     started: Instant,
     data_dir: PathBuf,
+    space: LastKnown<Option<storage::Space>>,
     fsync_disabled: bool,
     free_bytes_min: u64,
 }
@@ -73,7 +76,8 @@ impl Exporter {
                 let _ = tokio::task::spawn_blocking(move || drained.run_upkeep()).await;
             }
         });
-        Ok(Arc::new(Self { handle, started: Instant::now(), data_dir, fsync_disabled, free_bytes_min }))
+        let space = LastKnown::default();
+        Ok(Arc::new(Self { handle, started: Instant::now(), data_dir, space, fsync_disabled, free_bytes_min }))
     }
 
     fn record_build(&self) {
@@ -90,6 +94,10 @@ impl Exporter {
 
 /// `/metrics` and `/public_metrics`
 pub async fn page(State(state): State<AdminState>) -> impl IntoResponse {
+    let data_dir = state.metrics.data_dir.clone();
+    if let Some(space) = state.metrics.space.refresh(move || storage::measure(&data_dir)).await.flatten() {
+        storage::record(space, state.metrics.free_bytes_min);
+    }
     // Render on a blocking thread, because 200,000 partitions take some tenths of a second.
     let page = tokio::task::spawn_blocking(move || render_all(&state));
     // The task is cancelled only when the node stops.
@@ -103,7 +111,6 @@ fn render_all(state: &AdminState) -> String {
     metrics::gauge!("redpanda_rpc_active_connections", "redpanda_server" => "kafka").set(connections);
     // Concatenate once at the end: with 10,000 partitions the text is 8 MB, so copies are expensive.
     let mut pages = vec![process::record()];
-    storage::record(&exporter.data_dir, exporter.free_bytes_min);
     if let Some(rooms) = state.rooms.get() {
         rooms.log.publish_metrics();
         let peers = rooms.log.peer_connections() as f64;
@@ -115,6 +122,7 @@ fn render_all(state: &AdminState) -> String {
         cluster::record(&machine, &status);
         pages.push(cluster::page(&machine, &status));
         pages.push(cluster::lags_page(&rooms.log.lags()));
+        pages.push(cluster::lag_times_page(&rooms.log.lag_times()));
         if status.leader == Some(status.node_id) {
             let reported = groups::Reported::of(&machine, groups::GROUPS_MAX, groups::SERIES_MAX);
             pages.push(groups::page(&reported, &rooms.log.group_counts()));

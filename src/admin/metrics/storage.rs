@@ -36,11 +36,22 @@ pub(super) fn describe_sizes() {
     describe_gauge!("katomic_compactions_waiting", "Compactions of partitions that are not finished");
 }
 
-pub(super) fn record(data_dir: &Path, free_bytes_min: u64) {
-    let Ok(found) = rustix::fs::statvfs(data_dir) else { return };
+/// The bytes of a file system.
+#[derive(Clone, Copy)]
+pub(super) struct Space {
+    free: f64,
+    total: f64,
+}
+
+/// Asks the file system, which can hang with its disk.
+pub(super) fn measure(data_dir: &Path) -> Option<Space> {
+    let found = rustix::fs::statvfs(data_dir).ok()?;
     let block = found.f_frsize as f64;
-    let free = found.f_bavail as f64 * block;
-    gauge!("redpanda_storage_disk_total_bytes").set(found.f_blocks as f64 * block);
+    Some(Space { free: found.f_bavail as f64 * block, total: found.f_blocks as f64 * block })
+}
+
+pub(super) fn record(Space { free, total }: Space, free_bytes_min: u64) {
+    gauge!("redpanda_storage_disk_total_bytes").set(total);
     gauge!("redpanda_storage_disk_free_bytes").set(free);
     gauge!("redpanda_storage_disk_free_space_alert").set(alert(free, free_bytes_min as f64));
 }

@@ -19,6 +19,7 @@ const SCRIPT: &str = concat!(
     include_str!("script/record.js"),
     include_str!("script/search.js"),
     include_str!("script/lag.js"),
+    include_str!("script/activity.js"),
     include_str!("script/lists.js"),
     include_str!("script/main.js"),
 );

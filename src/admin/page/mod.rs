@@ -5,6 +5,7 @@
 //! | `/v1/overview/nodes` | this node with its standby, and the cluster's members with their disks and reads |
 //! | `/v1/overview/search?q=TEXT` | the topics, groups, subjects, open transactions and writers with that text |
 //! | `/v1/overview` | both of these for all names, which it does not shorten; without subjects |
+//! | `/v1/overview/activity` | the commits a second and their latency over ten minutes, and the leader changes |
 //! | `/v1/overview/topic?name=NAME&skip=N` | a topic's partitions, settings and groups |
 //! | `/v1/overview/group?name=NAME&skip=N` | a group's members and settings, and its lag in each partition |
 //! | `/v1/overview/subject?name=NAME&skip=N` | a subject's versions in the schema registry |
@@ -18,6 +19,7 @@
 //! decides who gets records, inputs and outputs, and lag over time.
 
 pub(crate) mod access;
+pub(super) mod activity;
 mod assets;
 mod entries;
 mod group;
@@ -49,8 +51,10 @@ pub(crate) use subjects::Schemas;
 /// The number of rows in each list.
 const ROWS_MAX: usize = 100;
 
-/// Limits how many requests read the state or the log at once, and so the memory and CPU that open pages can take.
+/// Limits how many requests read the state at once, and so the memory and CPU that open pages can take.
 static READERS: Semaphore = Semaphore::const_new(2);
+/// The same for the log. Its readers hang with the disk, which must leave the other views working.
+static LOG_READERS: Semaphore = Semaphore::const_new(2);
 
 type Reply = (StatusCode, Json<Value>);
 type Params<T> = Result<Query<T>, QueryRejection>;
@@ -85,6 +89,7 @@ pub(super) fn routes(Sources { schemas, records, exposure }: Sources, lag: Arc<l
         .route("/", get(html))
         .route("/v1/overview", get(overview))
         .route("/v1/overview/nodes", get(nodes))
+        .route("/v1/overview/activity", get(activity::activity))
         .route("/v1/overview/search", get(lists::search))
         .route("/v1/overview/topic", get(topic::topic))
         .route("/v1/overview/group", get(group::group))
@@ -136,7 +141,16 @@ fn params<T>(query: Params<T>) -> Result<Query<T>, Reply> {
 
 /// Builds a reply on the blocking pool.
 async fn read_blocking(state: AdminState, read: impl FnOnce(&Modules) -> Reply + Send + 'static) -> Reply {
-    let permit = READERS.acquire().await;
+    read_in_turn(&READERS, state, read).await
+}
+
+/// Does the same once `readers` has a permit.
+async fn read_in_turn(
+    readers: &'static Semaphore,
+    state: AdminState,
+    read: impl FnOnce(&Modules) -> Reply + Send + 'static,
+) -> Reply {
+    let permit = readers.acquire().await;
     let task = tokio::task::spawn_blocking(move || {
         // The task outlives a request whose client has gone, so it holds the permit.
         let _permit = permit;

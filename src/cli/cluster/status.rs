@@ -5,7 +5,8 @@ use std::process::ExitCode;
 use serde_json::Value;
 
 use super::request;
-use crate::cli::output::{Output, counted, end, size, table as aligned};
+use crate::cli::output::{Output, counted, end, size, table as aligned, why_unfit};
+use crate::config::escape::line;
 use crate::log::peers::store_report::StoreReport;
 
 pub(super) fn status(admin: &str, json: bool) -> ExitCode {
@@ -27,8 +28,11 @@ fn problems(overview: &Value) -> Vec<String> {
             problems.push(format!("node {} is down", voter["node_id"]));
         } else if voter["disk"]["is_full"] == true {
             problems.push(format!("node {} has a full disk", voter["node_id"]));
+        } else if voter["in_sync"] == false && !overview["leader"].is_null() {
+            problems.push(format!("node {} is behind", voter["node_id"]));
         }
     }
+    problems.extend(fitness_lines(overview));
     if overview["leader"].is_null() {
         problems.insert(0, "the cluster has no leader".to_owned());
         let down = voters().filter(|voter| voter["is_down"] == true).count();
@@ -37,8 +41,18 @@ fn problems(overview: &Value) -> Vec<String> {
         }
     }
     problems.extend(store(overview).problems().into_iter().map(|(_, message)| message));
-    problems.extend(overview["link_problem"].as_str().map(crate::config::escape::line));
+    problems.extend(overview["link_problem"].as_str().map(line));
     problems
+}
+
+/// Names the unfit nodes with their causes, and says whether the cluster is overloaded.
+fn fitness_lines(overview: &Value) -> Vec<String> {
+    let unfit = overview["members"].as_array().into_iter().flatten().filter(|member| member["unfit"].is_object());
+    let unfit = unfit.map(|member| format!("node {} is unfit: {}", member["node_id"], why_unfit(&member["unfit"])));
+    let overloaded = overview["overloaded"]["cause"].as_str().map(|cause| {
+        format!("the cluster is overloaded: the leader stays, because the one before it had {} too", line(cause))
+    });
+    unfit.chain(overloaded).collect()
 }
 
 fn store(overview: &Value) -> StoreReport {
@@ -73,7 +87,10 @@ pub(super) fn progress(member: &Value) -> String {
             (Some(done), Some(total)) if total > 0 => format!("checkpoint {} of {}", size(done), size(total)),
             _ => "checkpoint".to_owned(),
         },
-        (None, Some(lag)) => format!("{} behind", counted(lag, "entry")),
+        (None, Some(lag)) => match member["lag_ms"].as_f64().filter(|lag_ms| lag > 0 && *lag_ms >= 100.0) {
+            Some(lag_ms) => format!("{} behind ({:.1} s)", counted(lag, "entry"), lag_ms / 1000.0),
+            None => format!("{} behind", counted(lag, "entry")),
+        },
         (None, None) => String::new(),
     }
 }
@@ -125,7 +142,8 @@ pub fn table(overview: &Value) -> String {
             text(&member["rack"]),
         ]);
     }
-    out + &aligned(rows) + &disks + &store_lines(&store(overview))
+    let fitness: String = fitness_lines(overview).into_iter().map(|line| line + "\n").collect();
+    out + &aligned(rows) + &fitness + &disks + &store_lines(&store(overview))
 }
 
 #[cfg(test)]
@@ -133,6 +151,35 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    fn three_members() -> Value {
+        let member = |id: u64| json!({ "node_id": id, "voter": id < 3, "in_sync": id < 3, "unfit": null });
+        json!({ "leader": 1, "overloaded": null, "members": [member(1), member(2), member(3)] })
+    }
+
+    #[test]
+    fn a_voter_that_is_behind_fails_the_status_and_a_learner_does_not() {
+        let mut overview = three_members();
+        assert_eq!(problems(&overview), [""; 0]);
+        overview["members"][1]["in_sync"] = json!(false);
+        assert_eq!(problems(&overview), ["node 2 is behind"]);
+        assert_eq!(progress(&json!({ "lag": 695, "lag_ms": 24_040 })), "695 entries behind (24.0 s)");
+        overview["leader"] = Value::Null;
+        assert_eq!(problems(&overview), ["the cluster has no leader"]);
+    }
+
+    #[test]
+    fn an_unfit_node_and_overload_fail_the_status_with_their_cause() {
+        let mut overview = three_members();
+        overview["members"][0]["unfit"] = json!({ "cause": "cpu_starved", "message": "it is\nslow" });
+        overview["overloaded"] = overview["members"][0]["unfit"].clone();
+        let expected = [
+            r"node 1 is unfit: it is\nslow (cpu_starved)",
+            "the cluster is overloaded: the leader stays, because the one before it had cpu_starved too",
+        ];
+        assert_eq!(problems(&overview), expected);
+        assert!(table(&overview).ends_with(&format!("{}\n", expected.join("\n"))), "{}", table(&overview));
+    }
 
     #[test]
     fn cluster_status_shows_the_role_and_replication_progress_of_each_node() {

@@ -134,7 +134,12 @@ fn health_text(overview: &Value) -> String {
         json!([counted("Leaderless", "leaderless_count"), overview["leaderless_partitions"]]),
         json!([counted("Under-replicated", "under_replicated_count"), overview["under_replicated_partitions"]]),
     ];
-    section("CLUSTER HEALTH OVERVIEW", &table("", rows))
+    // These rows are not rpk's, so they appear only when they have something to say.
+    let name = |node: &Value| format!("{} ({})", node["node_id"], plain(&node["cause"]));
+    let unfit: Value = overview["nodes_unfit"].as_array().into_iter().flatten().map(name).collect();
+    let own = [json!(["Nodes behind:", overview["nodes_behind"]]), json!(["Nodes unfit:", unfit])];
+    let own = own.into_iter().filter(|row| row[1].as_array().is_some_and(|nodes| !nodes.is_empty()));
+    section("CLUSTER HEALTH OVERVIEW", &table("", rows.into_iter().chain(own)))
 }
 
 fn info(at: &str, args: &Info) -> Result<String, String> {

@@ -2,6 +2,7 @@
 
 pub mod address_change;
 pub mod bootstrap;
+pub(super) mod commit_samples;
 pub(super) mod elections;
 pub(super) mod features;
 mod handover;

@@ -12,9 +12,16 @@ use crate::log::peers::link::Link;
 use crate::log::peers::message::{Class, PeerRequest};
 use crate::log::peers::store_report::StoreReport;
 use crate::log::sequencer::DiskStatus;
+use crate::types::trees::CollectTree;
 
 /// The members that answered, each with its disk status if its build sends one.
 pub(crate) type Reached = BTreeMap<u64, Option<DiskStatus>>;
+
+/// Returns what this node tells those that ask.
+pub(super) fn own_report(peers: &Peers) -> StoreReport {
+    let lag_ms = peers.lag_times().into_iter().map(|(node, lag)| (node, lag.as_millis() as u64)).collect_tree();
+    StoreReport { lag_ms, ..peers.report() }
+}
 
 /// Asks the selected members at once. `own` is the status of this node's disk.
 pub(in crate::log) async fn ask_members(
@@ -32,8 +39,9 @@ pub(in crate::log) async fn ask_members(
         };
         Some((id, tokio::time::timeout(within, ask).await.ok()?.ok()?.1))
     });
-    let (mut reached, mut store) = (Reached::from([(me, Some(own))]), peers.report());
-    for (id, attached) in futures_util::future::join_all(probes).await.into_iter().flatten() {
+    let answers = futures_util::future::join_all(probes).await;
+    let (mut reached, mut store) = (Reached::from([(me, Some(own))]), own_report(peers));
+    for (id, attached) in answers.into_iter().flatten() {
         let (disk, rest) = postcard::take_from_bytes(&attached).ok().unzip();
         reached.insert(id, disk);
         store.merge(rest.and_then(|rest| serde_json::from_slice(rest).ok()).unwrap_or_default());

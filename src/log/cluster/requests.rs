@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::membership::{Change, Membership};
+use super::{commit_samples, probe};
 use crate::log::peers::Peers;
 use crate::log::peers::message::{Answer, PeerRequest};
 use crate::log::peers::server::ClusterHandler;
@@ -21,10 +22,14 @@ impl ClusterHandler for Membership {
                 PeerRequest::Join(node) => (Answer::Changed(self.join(&node, &attached).await), None),
                 PeerRequest::Security => (super::users::answer(&self.transfer.sequencer, &attached).await, None),
                 _ => {
+                    if let Some(samples) = commit_samples::answer(self.transfer.sequencer.commit_history(), &attached) {
+                        return (Answer::Noted, Some(samples));
+                    }
                     // `probe` reads the attachment.
                     let disk = self.transfer.sequencer.disk_status();
                     let mut attached = postcard::to_extend(&disk, Vec::new()).expect("a Vec takes any number of bytes");
-                    serde_json::to_writer(&mut attached, &self.peers.report()).expect("its keys are strings");
+                    serde_json::to_writer(&mut attached, &probe::own_report(&self.peers))
+                        .expect("its keys are strings");
                     (Answer::Overview(self.overview_here()), Some(attached.into()))
                 }
             }

@@ -4,16 +4,24 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use metrics::gauge;
 
+use crate::log::cluster::commit_samples;
 use crate::log::cluster::probe::{self, Reached};
+use crate::log::fitness::Cause;
 use crate::log::metrics::LogMetrics;
 use crate::log::peers::cross_check::status::Findings;
 use crate::log::peers::store_report::StoreReport;
+use crate::log::raft::commits::history::{KEPT_MS, Sample};
 use crate::log::{Log, archive, clock, peers, sequencer};
 
 impl Log {
     /// Returns how full this node's disk is.
     pub(crate) fn disk_status(&self) -> sequencer::DiskStatus {
         self.node.sequencer.disk_status()
+    }
+
+    /// Returns why this node is unfit, if it is.
+    pub(crate) fn unfit(&self) -> Option<Cause> {
+        self.node.peers.fitness().own().unfit
     }
 
     /// Returns the connections that wrote in the last seconds, if this node is the leader.
@@ -34,6 +42,18 @@ impl Log {
     /// Asks the selected members at once, and waits for each at most `within`. The result includes this node.
     pub(crate) async fn probe(&self, selected: impl Fn(u64) -> bool, within: Duration) -> (Reached, StoreReport) {
         probe::ask_members(&self.node.peers, self.disk_status(), selected, within).await
+    }
+
+    /// Samples this node's commits and copies the other nodes' samples, until the future is dropped.
+    pub(crate) async fn sample_commits(&self) {
+        let history = self.node.sequencer.commit_history();
+        let status = || self.status();
+        tokio::join!(commit_samples::close(history, status), commit_samples::copy(&self.node.peers, history, status));
+    }
+
+    /// Returns the samples of the last ten minutes, of all leaders.
+    pub(crate) fn commit_samples(&self, now_mono_ms: u64) -> Vec<Sample> {
+        self.node.sequencer.commit_history().recent(now_mono_ms, KEPT_MS)
     }
 
     /// Returns the reasons why the replica checks consider the cluster unhealthy.

@@ -1,6 +1,7 @@
 //! What a node knows of the object store's health, of its readers and of unfit nodes. It travels as JSON, so that it
 //! can gain fields.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,8 @@ pub struct StoreReport {
     pub unfit: Vec<UnfitNode>,
     /// The leader stays although it is unfit, because its predecessor had the same cause.
     pub overloaded: Option<Cause>,
+    /// By node: the age of the oldest committed entry that it lacks. Only the leader knows it.
+    pub lag_ms: BTreeMap<u64, u64>,
 }
 
 /// A node that should not lead.
@@ -91,6 +94,7 @@ impl StoreReport {
         self.unfit.sort_by_key(|node| node.node_id);
         self.unfit.dedup_by_key(|node| node.node_id);
         self.overloaded = self.overloaded.or(other.overloaded);
+        self.lag_ms.extend(other.lag_ms);
         if self.missing.is_empty() {
             (self.missing, self.missing_records) = (other.missing, other.missing_records);
         }

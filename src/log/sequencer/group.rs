@@ -69,8 +69,9 @@ impl Sequencer {
         state.deadlines.insert((deadline_ms, ticket));
         let completions = self.completions.clone();
         let completer = Completer::new(Box::new(move |result| {
-            drop(share);
-            completions.push(Completion { term, ticket, fate: ProposalResult::of(result) });
+            let fate = ProposalResult::of(result);
+            share.end(&fate);
+            completions.push(Completion { term, ticket, fate });
         }));
         state.group.bytes += proposal.bytes();
         state.group.proposals.push((proposal, completer));

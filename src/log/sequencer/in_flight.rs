@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use crate::config::limits::{PROPOSALS_ADMITTED_MAX, PROPOSALS_MAX, PROPOSED_BYTES_MAX};
 use crate::leader::Ticket;
+use crate::log::raft::commits::history::CommitHistory;
 use crate::log::raft::types::WriteResult;
 use crate::os::Instant;
 use crate::state::command::Outcome;
@@ -36,6 +37,7 @@ pub struct InFlight {
     ended: AtomicU64,
     /// The total latency of the finished proposals.
     ended_micros: AtomicU64,
+    pub(super) history: CommitHistory,
 }
 
 /// One proposal's share of the counts. Dropping it releases the share.
@@ -44,6 +46,15 @@ pub struct Share {
     of: Arc<InFlight>,
     bytes: usize,
     began: Instant,
+}
+
+impl Share {
+    /// Releases the share, and counts the proposal as a commit if it was applied.
+    pub(super) fn end(self, result: &ProposalResult) {
+        if matches!(result, ProposalResult::Applied(..)) {
+            self.of.history.count(self.began.elapsed());
+        }
+    }
 }
 
 impl Drop for Share {

@@ -6,6 +6,7 @@ use crate::leader::cleanup::expiry::budgets::{Pressure, Usage};
 use crate::leader::queues::Queues;
 use crate::leader::request::{Client, ListedGroup, MemberRef};
 use crate::leader::{GroupCounts, LeaderStats, LoggedReason, OutboxStats, RetentionLimits};
+use crate::log::raft::commits::history::CommitHistory;
 use crate::state::Machine;
 
 impl Sequencer {
@@ -17,6 +18,11 @@ impl Sequencer {
     #[doc(hidden)]
     pub fn felt(&self) -> WriteLatency {
         self.write_latency()
+    }
+
+    /// Returns the commits of the last minutes, under this and other leaders.
+    pub(in crate::log) fn commit_history(&self) -> &CommitHistory {
+        &self.in_flight.history
     }
 
     /// Returns the default retention limits for topics that set none.

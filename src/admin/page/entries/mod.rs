@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 
 use super::access::{Access, Denied};
 use super::names::{Search, short};
-use super::{Params, ROWS_MAX, Reply, params, read_blocking};
+use super::{LOG_READERS, Params, ROWS_MAX, Reply, params, read_in_turn};
 use crate::admin::cluster::refused;
 use crate::admin::{AdminState, Modules};
 use crate::state::Machine;
@@ -108,7 +108,7 @@ pub(super) async fn entries(
         Err(reply) => return Ok(reply),
     };
     let viewer = if params.needs_ring() { Some(access?) } else { access.ok() };
-    let read = read_blocking(state, move |modules| match answer(modules, params, viewer.as_ref()) {
+    let read = read_in_turn(&LOG_READERS, state, move |modules| match answer(modules, params, viewer.as_ref()) {
         Ok(answer) => (StatusCode::OK, Json(answer)),
         Err(reply) => reply,
     });

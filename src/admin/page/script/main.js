@@ -49,7 +49,7 @@ class Visit {
     byId('problem').hidden = !hasFailed;
     replace(byId('problem'), hasFailed && [keepsOld ? 'Out of date: ' : 'Cannot show this: ', escaped(error.message)]);
     byId('view').className = keepsOld ? 'stale' : '';
-    byId('nodes').hidden = this.params.view !== 'overview' || Boolean(this.params.q);
+    byId('nodes').hidden = byId('charts').hidden = this.params.view !== 'overview' || Boolean(this.params.q);
     // An election takes access away for a moment, which must not take the form from someone who types.
     finder.hidden = this.params.view !== 'records' || Boolean(error?.access) && !finder.matches(':focus-within');
     if (keepsOld) return;
@@ -106,4 +106,5 @@ addEventListener('submit', event => event.preventDefault());
 addEventListener('hashchange', () => { scrollTo(0, 0); navigate(); });
 navigate();
 poll(loadNodes);
+poll(loadActivity);
 setTimeout(poll, REFRESH_MS, () => { current.refresh(); });

@@ -10,20 +10,23 @@ const usage = disk => {
   return [element('meter', { value: used, high, optimum: 0 }), `${Math.round(100 * used)}%`];
 };
 
-const showState = ({ members, leader, store }, isPaused) => {
+const showState = ({ members, leader, store, overloaded }, isPaused) => {
   const down = members.filter(one => one.is_down);
   const behind = members.filter(one => leader != null && one.voter && !one.in_sync && !one.is_down);
   const full = members.filter(one => one.disk?.is_full);
+  const unfit = members.filter(one => one.unfit && !(one.unfit.cause === 'disk_full' && full.includes(one)));
   const low = members.filter(one => isLow(one.disk) && !one.disk.is_full);
   const stale = members.filter(one => leader != null && one.reads?.is_stale && !behind.includes(one));
   const isNetworkFull = members.some(one => one.reads) && members.every(one => one.is_down || one.reads?.is_full);
   const named = (label, all) => all.length ? `${label}: ${all.map(one => `node ${one.node_id}`).join(', ')}. ` : '';
   const inSync = leader != null && !behind.length && !down.some(one => one.voter);
-  const isBad = !inSync || down.length || full.length || store.problems.length;
+  const isBad = !inSync || down.length || full.length || unfit.length || overloaded || store.problems.length;
   const isWarning = low.length || isPaused || store.blocked.length || stale.length || isNetworkFull;
   byId('state').className = isBad ? 'bad' : isWarning ? 'warn' : '';
   replace(byId('state'), [
     leader == null ? 'No node leads: nothing can be written. ' : `Node ${leader} leads. `,
+    unfit.map(one => `Node ${one.node_id} is unfit: ${escaped(one.unfit.message)}. `),
+    overloaded ? 'The cluster is overloaded: the leader stays, because the one before it was unfit for the same cause. ' : '',
     inSync ? 'All voters are in sync. ' : '', named('Down', down), named('Behind', behind), named('Low on disk', low),
     named('Too stale to serve consumers', stale), isNetworkFull ? 'Every node\'s network is full. ' : '',
     full.map(one => `The disk of node ${one.node_id} is full: ${space(one.disk)} are free, `
@@ -66,13 +69,15 @@ const showNodes = ({ cluster, node_id, version, clients, retention_paused, stand
     + `cluster ${cluster.cluster_id}, term ${cluster.term}.`);
   replace(byId('nodes'), [table('Nodes', { count: members.length, rows: members }, [
     ['node', one => one.node_id],
-    ['status', status, one => status(one) === 'in sync' ? '' : 'bad'],
+    ['status', one => status(one) + (one.unfit ? `, unfit: ${escaped(one.unfit.cause.replace('_', ' '))}` : ''),
+      one => status(one) === 'in sync' && !one.unfit ? '' : 'bad'],
     ['role', one => (one.node_id === leader ? 'leader' : one.voter ? 'voter' : 'learner')
       + maintenance(one.maintenance_status)],
     ['free disk', one => space(one.disk), one => one.disk?.is_full ? 'bad' : isLow(one.disk) ? 'warn' : ''],
     ['used', one => usage(one.disk)],
     ['clients connect to', one => name(one.kafka), 'text'],
     ['entries behind', one => count(one.lag), 'number'],
+    ['time behind', one => one.lag_ms == null ? '–' : duration(one.lag_ms), 'number'],
   ]), standbySection(standby, leader), readsSection(cluster), linkStatus && linkSection(linkStatus)]);
 };
 

@@ -8,6 +8,7 @@
 
 mod chunks;
 pub(crate) mod codec;
+pub(crate) mod history;
 mod recorder;
 mod sends;
 #[cfg(test)]
