@@ -175,3 +175,45 @@ fn drain(admin: &str, id: u64) -> Result<Output, String> {
     }
     Err(format!("node {id} is in maintenance and still leads: no other voter follows closely (katomic cluster status)"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::TcpListener;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    /// Answers one request on each connection with the next of `bodies`. Returns its address, and the requests so far.
+    fn admin_api(bodies: Vec<Value>) -> (String, Arc<AtomicUsize>) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counted = requests.clone();
+        std::thread::spawn(move || {
+            for body in bodies.iter().map(Value::to_string) {
+                let mut stream = BufReader::new(listener.accept().unwrap().0);
+                let head: Vec<String> =
+                    (&mut stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
+                let length =
+                    head.iter().find_map(|it| it.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+                stream.read_exact(&mut vec![0; length.unwrap_or(0)]).unwrap();
+                counted.fetch_add(1, Ordering::SeqCst);
+                let response =
+                    format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                stream.get_mut().write_all(response.as_bytes()).unwrap();
+            }
+        });
+        (address, requests)
+    }
+
+    #[test]
+    fn cluster_add_says_that_a_node_votes_only_after_joint_consensus_has_ended() {
+        let status = |changing| json!({ "changing": changing, "members": [{ "node_id": 4, "voter": true }] });
+        let (address, requests) = admin_api(vec![json!({ "node_id": 4 }), status(true), status(false)]);
+        let added = add(&address, "new:33145", None, true);
+        assert!(matches!(added, Ok(Output::Document(text, _)) if text == "node 4 votes\n"));
+        assert_eq!(requests.load(Ordering::SeqCst), 3);
+    }
+}

@@ -25,6 +25,8 @@ pub(in crate::log) struct Lag {
     pub time: Duration,
     /// The size of all that it lacks.
     pub bytes: u64,
+    /// The number of committed entries that it lacks.
+    pub entries: u64,
     /// The size of the dated entries that it has. Only differences have a meaning.
     pub position: u64,
 }
@@ -81,7 +83,7 @@ impl CommitTimes {
         let entry_bytes = (next.position - mark.position) / (next.index - mark.index);
         let position = mark.position + entry_bytes * (lacked - mark.index);
         let time = Duration::from_micros(now_us.saturating_sub(mark.at_us));
-        Some(Lag { time, bytes: self.end.position - position, position })
+        Some(Lag { time, bytes: self.end.position - position, entries: self.end.index - lacked, position })
     }
 
     /// Returns the time since the first commit of the newest term that has one.

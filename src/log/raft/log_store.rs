@@ -39,6 +39,10 @@ use crate::traces::{Moment, RequestTrace};
 use crate::types::LogIndex;
 use crate::wal::{Frame, Recovered, Wal, WalError};
 
+/// One append to a follower has about this many bytes at most. A follower acknowledges whole appends, so larger ones
+/// would hide its progress for seconds on a slow link.
+const APPEND_BYTES_MAX: usize = 512 << 10;
+
 /// The log store. Clones share their state, and each is also a log reader.
 #[derive(Clone)]
 pub struct LogStore {
@@ -318,7 +322,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<RaftEntry>, io::Error> {
-        self.read(start, end, LOG_READ_BYTES_MAX).await
+        self.read(start, end, APPEND_BYTES_MAX).await
     }
 }
 

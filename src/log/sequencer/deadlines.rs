@@ -25,6 +25,14 @@ impl Sequencer {
 
     /// Runs deadlines and timeouts until the sequencer stops.
     pub async fn run_timer(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.run_deadlines() => {}
+            () = self.watch_followers() => {}
+        }
+    }
+
+    async fn run_deadlines(self: &Arc<Self>) {
         loop {
             let Some(next_ms) = self.due() else { return };
             let wait_ms = next_ms.saturating_sub(clock::now().mono_ms).clamp(1, TIMER_MS_MAX);

@@ -146,12 +146,13 @@ impl Sequencer {
         }
     }
 
-    /// Returns whether bulk waits for the segment writer. Beside small writers it does so before they must. On a full
-    /// disk it is refused instead.
+    /// Returns whether bulk waits for a follower or for the segment writer. Beside small writers it waits for the
+    /// latter before they must. On a full disk it is refused instead.
     fn holds_bulk(&self, state: &State) -> bool {
         let segments = self.replica.segments();
         let is_early = state.admission.has_small_writers();
-        (segments.is_behind() || is_early && segments.is_nearly_behind()) && !segments.is_out_of_space()
+        let is_behind = segments.is_behind() || is_early && segments.is_nearly_behind();
+        (is_behind || state.admission.awaits_follower()) && !segments.is_out_of_space()
     }
 
     /// Decides the queued requests whose turn has come. Refuses all if this node no longer decides.

@@ -13,7 +13,7 @@ fn gets_readers(world: &World, node: NodeId) -> bool {
 }
 
 #[test]
-fn a_follower_on_a_slow_link_stays_in_the_isr_but_is_stale_within_3_s_and_gets_no_readers_for_a_minute() {
+fn a_follower_on_a_slow_link_leaves_the_isr_and_is_stale_within_3_s_and_gets_no_readers_for_a_minute() {
     let mut stage = Stage::new();
     let conn = stage.open(0);
     // The processes and the term must be old enough for the invariant's tightest bound.
@@ -29,7 +29,7 @@ fn a_follower_on_a_slow_link_stays_in_the_isr_but_is_stale_within_3_s_and_gets_n
     }
     let world = &mut stage.world;
     for node in [0, 2] {
-        assert_eq!(world.with(node, |log| log.status().members.iter().filter(|it| it.in_sync).count()), Some(NODES));
+        assert_eq!(world.with(node, |log| log.status().members.iter().filter(|it| it.in_sync).count()), Some(2));
     }
     assert_eq!([1, 2].map(|node| (is_fresh(world, node), gets_readers(world, node))), [(true, true), (false, false)]);
 

@@ -5,7 +5,9 @@
 //! - A *writer* is a connection. Its requests keep their order.
 //! - A *small* writer has had little pending lately, or writes far less than the heaviest. It does not wait.
 //! - The others are *bulk*. They take turns by bytes. While there is a small writer, they share the [`Window`].
+//! - In a cluster, bulk has at most half a second in flight, and waits for starved [`Followers`].
 
+mod followers;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -15,7 +17,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::config::limits::{PROPOSALS_ADMITTED_MAX, PROPOSED_BYTES_MAX};
 use crate::leader::Ticket;
 use crate::leader::request::{Caller, Client};
+use crate::log::raft::commit_times::Lag;
 use crate::types::ConnectionId;
+use followers::Followers;
 use window::{WINDOW_BYTES_MIN, Window};
 
 /// A writer is small while it has no more than this pending. It is half of the Java producer's `batch.size`.
@@ -106,6 +110,7 @@ pub(super) struct Admission<T> {
     in_flight: VecDeque<Charge>,
     counts: Counts,
     window: Window,
+    followers: Followers,
     /// Up to when the time with bulk in flight is counted.
     counted_us: u64,
     decayed_us: u64,
@@ -127,8 +132,18 @@ struct Counts {
 
 impl<T> Admission<T> {
     pub fn new() -> Self {
-        let (writers, line, in_flight, counts, window) = Default::default();
-        Self { writers, line, served: 0, in_flight, counts, window, counted_us: 0, decayed_us: 0, probe_from_us: 0 }
+        Self {
+            writers: BTreeMap::new(),
+            line: BTreeSet::new(),
+            served: 0,
+            in_flight: VecDeque::new(),
+            counts: Counts::default(),
+            window: Window::default(),
+            followers: Followers::default(),
+            counted_us: 0,
+            decayed_us: 0,
+            probe_from_us: 0,
+        }
     }
 
     /// Classifies a request that will add `bytes` to the log. `is_held` says that no bulk may enter now.
@@ -237,9 +252,10 @@ impl<T> Admission<T> {
         fits && bulk_bytes < BULK_BYTES_MAX && bulk_entries < BULK_ENTRIES_MAX
     }
 
-    /// Returns whether bulk pauses, so that the unloaded round can be measured.
+    /// Returns whether bulk pauses, so that the unloaded round can be measured. Every window depends on it.
     fn is_draining(&self, now_us: u64) -> bool {
-        self.has_small_writers() && !self.line.is_empty() && self.window.is_round_stale(now_us)
+        let has_window = self.has_small_writers() || self.window_bytes() < BULK_BYTES_MAX;
+        has_window && !self.line.is_empty() && self.window.is_round_stale(now_us)
     }
 
     /// Returns whether an empty entry must be proposed, because no client's entry measures the unloaded round.
@@ -319,7 +335,23 @@ impl<T> Admission<T> {
 
     /// Returns the bytes of bulk in flight at which further bulk waits.
     pub fn window_bytes(&self) -> u64 {
-        if self.has_small_writers() { self.window.bytes().min(BULK_BYTES_MAX) } else { BULK_BYTES_MAX }
+        if self.has_small_writers() {
+            self.window.bytes().min(BULK_BYTES_MAX)
+        } else if self.followers.is_empty() {
+            BULK_BYTES_MAX
+        } else {
+            self.window.wide_bytes().min(BULK_BYTES_MAX)
+        }
+    }
+
+    /// Takes the lag of each other voter, or None for one that bulk must not wait for.
+    pub fn observe_followers(&mut self, now_us: u64, lags: &[(u64, Option<Lag>)]) {
+        self.followers.observe(now_us, lags, self.counts.bulk_entries > 0);
+    }
+
+    /// Returns whether bulk must wait for a follower.
+    pub fn awaits_follower(&self) -> bool {
+        self.followers.hold_bulk()
     }
 
     /// Returns the size of the pieces in which a request of `bytes` should enter, if it should not enter whole.

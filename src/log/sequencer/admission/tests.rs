@@ -126,12 +126,33 @@ fn a_small_write_waits_for_a_few_rounds_and_two_entries_on_any_link() {
 }
 
 #[test]
-fn bulk_has_no_window_while_no_small_writer_is_active() {
+fn bulk_on_a_single_node_has_no_window_while_no_small_writer_is_active() {
     let mut model = Model::new(170, 21_000, &[Job { pause_us: 100 * MB, ..SMALL }, Job { connections: 4, ..BULK }]);
     model.run(1);
     assert!(model.admission.window_bytes() < BULK_BYTES_MAX);
     assert!(model.run(5)[1].share > 0.99);
     assert_eq!(model.admission.window_bytes(), BULK_BYTES_MAX);
+}
+
+#[test]
+fn bulk_alone_has_half_a_second_in_flight_in_a_cluster_and_keeps_the_bandwidth() {
+    for (bandwidth, round_us) in [(6, 1_000), (50, 21_000), (170, 1_000)] {
+        let mut model = Model::new(bandwidth, round_us, &[Job { connections: 4, ..BULK }]);
+        model.admission.observe_followers(0, &[(2, None)]);
+        let got = model.run(10);
+        let window_us = model.admission.window_bytes() / bandwidth;
+        assert!(got[0].share >= 0.95 && window_us <= 550_000, "{bandwidth} MB/s: {window_us} µs, {got:?}");
+    }
+}
+
+#[test]
+fn the_window_of_bulk_alone_grows_when_a_round_takes_more_than_half_a_second() {
+    let mut model = Model::new(10, 1_000, &[BULK]);
+    model.admission.observe_followers(0, &[(2, None)]);
+    model.run(2);
+    model.round_us = 800_000;
+    let got = model.run(60);
+    assert!(got[0].share >= 0.75, "{got:?}");
 }
 
 #[test]

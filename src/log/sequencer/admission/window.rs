@@ -20,6 +20,10 @@ const OVERLAP_US: u64 = 30_000;
 const OVERLAP_PERCENT: u64 = 135;
 /// An entry may enter this much before its time, because a timer fires about as much too late.
 const TIMER_US: u64 = 1_000;
+/// Without small writers, the window covers this time. A follower can fall behind by as much after bulk is held.
+const WIDE_US: u64 = 500_000;
+/// The mean rate is that of one to two times this much time with bulk in flight.
+const MEAN_US: u64 = 1_000_000;
 
 /// The recent measurements. Times are in microseconds, and rates in bytes a second.
 #[derive(Debug, Default)]
@@ -31,6 +35,9 @@ pub(super) struct Window {
     rates: [u64; 8],
     sample_bytes: u64,
     sample_us: u64,
+    /// The bytes and the time of the mean rate.
+    mean_bytes: u64,
+    mean_us: u64,
     /// A moving average of bulk's latency.
     loaded_us: u64,
     /// When the next entry of bulk is due.
@@ -65,6 +72,12 @@ impl Window {
     pub fn note_delivery(&mut self, bytes: u64, latency_us: u64, busy_us: u64) {
         // One stall must not slow the entries after it.
         self.loaded_us = ((7 * self.loaded_us + latency_us) / 8).min(2 * latency_us);
+        if self.mean_us >= 2 * MEAN_US {
+            self.mean_bytes = self.mean_bytes * MEAN_US / self.mean_us;
+            self.mean_us = MEAN_US;
+        }
+        self.mean_bytes += bytes;
+        self.mean_us += busy_us;
         self.sample_bytes += bytes;
         self.sample_us += busy_us;
         if self.sample_us >= SAMPLE_US.max(4 * self.round_us()) {
@@ -86,6 +99,12 @@ impl Window {
     /// window of two rounds could never show that there is more bandwidth.
     pub fn bytes(&self) -> u64 {
         self.bytes_in(5 * self.round_us() / 2 + SLACK_US).max(WINDOW_BYTES_MIN)
+    }
+
+    /// Returns the window while no small writer is active. It uses the mean rate, because entries commit in groups, and
+    /// a short sample can show many times the true rate.
+    pub fn wide_bytes(&self) -> u64 {
+        (self.mean_bytes.saturating_mul(WIDE_US) / self.mean_us.max(SAMPLE_US)).max(self.bytes())
     }
 
     /// Returns the size up to which two entries beyond the window are in flight together, so that one is sent while
