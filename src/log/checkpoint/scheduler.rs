@@ -205,7 +205,7 @@ impl CheckpointScheduler {
         let in_log = metrics.purged.map_or(0, |id| id.index())..checkpoint;
         let is_stuck = |node: &u64| needs.matched.iter().any(|all| all.get(node).is_some_and(|at| in_log.contains(at)));
         if self.segments.is_space_scarce() || full.iter().any(is_stuck) {
-            needs.keep_only_for(|node| space::is_heard(&progress, node) && !full.contains(&node));
+            needs.keep_only_for(|node| progress.hears(node) && !full.contains(&node));
         }
         Needs {
             held,

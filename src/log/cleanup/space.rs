@@ -9,8 +9,8 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::log::fitness::{Cause, Report};
+use crate::log::peers::Peers;
 use crate::log::peers::cross_check::Local;
-use crate::log::peers::{IN_SYNC_WITHIN, Peers, Progress};
 use crate::os::Instant;
 
 const ROUND_EVERY: Duration = Duration::from_millis(100);
@@ -50,11 +50,6 @@ fn room_of_majority(count: usize, heard: &[Voter]) -> u64 {
     room_of(|voter| voter.is_in_sync).or_else(|| room_of(|_| true)).unwrap_or(u64::MAX)
 }
 
-/// Returns whether a member has lately answered this leader.
-pub(in crate::log) fn is_heard(progress: &Progress, node: u64) -> bool {
-    progress.heard_ms.get(&node).is_some_and(|ms| u128::from(*ms) < IN_SYNC_WITHIN.as_millis())
-}
-
 /// Returns the least room of a majority, over both sets of voters during a change of members.
 fn room_of_cluster(peers: &Peers, local: &Local) -> u64 {
     let metrics = local.raft.metrics();
@@ -62,7 +57,7 @@ fn room_of_cluster(peers: &Peers, local: &Local) -> u64 {
     let progress = peers.progress(&metrics);
     let voter = |node: &u64| {
         let report = peers.fitness().reported(*node).filter(|_| *node != metrics.id);
-        let answers = *node == metrics.id || is_heard(&progress, *node);
+        let answers = *node == metrics.id || progress.hears(*node);
         answers.then(|| Voter { is_in_sync: progress.in_sync.contains(node), report })
     };
     let room =
