@@ -1,7 +1,7 @@
 //! A node whose disk is filled by its clients or by other programs. It refuses writes in time, keeps serving reads,
 //! loses no acknowledged write, and resumes by itself when space returns.
 //!
-//! The first test needs its own file system of about 300 MiB. `scripts/full_disk.sh` creates one and runs the test.
+//! The ignored tests need small file systems of their own. `scripts/full_disk.sh` creates those and runs the tests.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,8 +11,8 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 
 use super::client::{Client, NO_PID, batch, records_of};
 use super::fetching;
-use super::harness::http::json_page;
-use super::harness::{Broker, Machine, Node, katomic, until};
+use super::harness::http::{has_status, json_page};
+use super::harness::{Broker, Machine, Node, found, katomic, until};
 use super::members::{commit, group};
 use super::offsets::list;
 use super::producing::request;
@@ -149,6 +149,126 @@ fn a_full_disk_refuses_writes_loses_nothing_and_goes_on_once_there_is_room() {
     let written = records_of(fetching::fetch_bytes(&mut client, &topic, 0, end));
     assert!(written.iter().any(|(_, value)| value == "of a transaction"), "{written:?}");
     assert_kept(&mut client, &topic, &acknowledged);
+}
+
+/// Writes batches of this size to the topics in turn, until none was taken for a while or `count` are written. Returns
+/// how each record of the last topic begins.
+fn fill_in_turn(client: &mut Client, topics: &[TopicName], bytes: usize, count: usize) -> BTreeMap<i64, String> {
+    let (mut acknowledged, mut taken, mut number) = (BTreeMap::new(), Instant::now(), 0);
+    while number < count && taken.elapsed() < REFUSED_FOR {
+        let (topic, name) = (&topics[number % topics.len()], format!("{number}-"));
+        let part = client.produce(topic, batch(NO_PID, -1, &[&(name.clone() + &"x".repeat(bytes))]));
+        if part.error_code == 0 {
+            acknowledged.extend((topics.last() == Some(topic)).then_some((part.base_offset, name)));
+            (taken, number) = (Instant::now(), number + 1);
+        } else {
+            assert_eq!(part.error_code, STORAGE_ERROR);
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
+    acknowledged
+}
+
+fn free_mib(dir: &Path) -> u64 {
+    katomic::disk::Disk::free_bytes(&katomic::disk::RealDisk::default(), dir).unwrap() >> 20
+}
+
+#[test]
+#[ignore = "needs a small file system: scripts/full_disk.sh makes one"]
+fn a_deleted_topic_returns_its_space_from_a_log_file_that_other_topics_share() {
+    let disk = std::env::var("SMALL_DISK").expect("scripts/full_disk.sh names it");
+    // With the default size of a log file, all batches are in the one that is being written.
+    let mut broker = Broker::start_on(Machine::owning(tempfile::tempdir_in(&disk).unwrap()), Node::serve());
+    let topics = [(); 3].map(|()| broker.topic_with(1, &[("retention.ms", "-1")]));
+    let mut client = broker.connect();
+    let acknowledged = fill_in_turn(&mut client, &topics, 900_000, usize::MAX);
+    let (before, deleted) = (free_mib(Path::new(&disk)), (acknowledged.len() as u64 * 900_000) >> 20);
+    broker.cli(&["topic", "delete", &topics[0]]).run().ok();
+    until("four fifths of its space are back", || free_mib(Path::new(&disk)) >= before + deleted * 4 / 5);
+    eprintln!("{deleted} MiB were deleted; {before} MiB were free, and now {}", free_mib(Path::new(&disk)));
+    until("writes go on", || is_taken(&mut client, &topics[1]));
+    assert_kept(&mut client, &topics[2], &acknowledged);
+    broker.start_again();
+    until("it serves again", || {
+        Client::connect(broker.addr()).is_some_and(|mut client| list(&mut client, &topics[2], 0, LATEST, 5).0 == 0)
+    });
+    assert_kept(&mut broker.connect(), &topics[2], &acknowledged);
+}
+
+/// Three nodes, of which the first leads and the last ones have small disks.
+struct Unequal {
+    nodes: [Machine; 3],
+    _dirs: Vec<tempfile::TempDir>,
+}
+
+impl Unequal {
+    fn start(small: usize) -> Self {
+        let disks = std::env::var("SMALL_FOLLOWER_DISKS").expect("scripts/full_disk.sh names them");
+        let dirs: Vec<_> = disks.split(':').take(small).map(|disk| tempfile::tempdir_in(disk).unwrap()).collect();
+        let mut nodes = [(); 3].map(|()| Machine::new());
+        nodes.iter_mut().rev().zip(&dirs).for_each(|(node, dir)| node.data_dir = dir.path().join("data"));
+        // A busy machine must not move the leadership to a small disk.
+        let template = Node::serve().settings(&["katomic.leader.handover.enable=false"]).seeds(&nodes);
+        (1..).zip(&mut nodes).for_each(|(id, node)| node.start(&template.clone().flags(&format!("--node-id {id}"))));
+        until("every node serves", || nodes.iter().all(|node| has_status(&node.admin, "ready")));
+        let cluster = Self { nodes, _dirs: dirs };
+        until("node 1 leads", || {
+            katomic("cluster transfer --to 1").admin(&cluster.nodes[0].admin).run();
+            cluster.health()["controller_id"] == 1
+        });
+        cluster
+    }
+
+    fn health(&self) -> serde_json::Value {
+        found("node 1 answers", || json_page(&self.nodes[0].admin, "/v1/cluster/health_overview"))
+    }
+
+    fn await_full_disks(&self, count: usize) {
+        let status = || katomic("cluster status").admin(&self.nodes[0].admin).run().text();
+        until("the status names the full disks", || status().matches("must stay free").count() == count);
+    }
+
+    fn topic(&self, verb: &str, name: &str) -> TopicName {
+        katomic("topic").args([verb, name]).bootstrap(&self.nodes[0].kafka).run().ok();
+        TopicName(name.to_owned().into())
+    }
+
+    fn assert_recovers(mut self) {
+        until("the cluster is healthy", || self.health()["is_healthy"] == true);
+        assert!(self.nodes.iter_mut().all(|node| node.exit_status().is_none()));
+    }
+}
+
+#[test]
+#[ignore = "needs small file systems: scripts/full_disk.sh makes them"]
+fn a_leader_with_a_larger_disk_than_both_followers_refuses_records_and_commits_a_deletion() {
+    let cluster = Unequal::start(2);
+    let (filled, other) = (cluster.topic("create", "filled"), cluster.topic("create", "other"));
+    let mut client = Client::connect(&cluster.nodes[0].kafka).unwrap();
+    fill_in_turn(&mut client, &[filled], 900_000, usize::MAX);
+    cluster.await_full_disks(2);
+    cluster.topic("delete", "filled");
+    until("writes go on", || is_taken(&mut client, &other));
+    cluster.assert_recovers();
+}
+
+#[test]
+#[ignore = "needs small file systems: scripts/full_disk.sh makes them"]
+fn a_follower_with_a_smaller_disk_falls_behind_and_catches_up_once_its_records_are_deleted() {
+    let cluster = Unequal::start(1);
+    let mut client = Client::connect(&cluster.nodes[0].kafka).unwrap();
+    let old = [cluster.topic("create", "old")];
+    // The small batches take it to the last 32 MiB.
+    fill_in_turn(&mut client, &old, 900_000, 92);
+    fill_in_turn(&mut client, &old, 60_000, 350);
+    cluster.await_full_disks(1);
+    assert!(free_mib(&cluster.nodes[2].data_dir) >= 24, "it has stopped in time");
+    // These fit only in the place of the old ones.
+    fill_in_turn(&mut client, &[cluster.topic("create", "new")], 900_000, 40);
+    cluster.topic("delete", "old");
+    let has_caught_up = || cluster.nodes[2].data_dir.join("topics/new-0").exists();
+    until("the follower has the new topic", has_caught_up);
+    cluster.assert_recovers();
 }
 
 /// A minimum that no disk has free makes any disk a full one.
