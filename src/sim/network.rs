@@ -73,7 +73,7 @@ impl Conn {
 }
 
 /// The most nodes of a run.
-const NODES_MAX: usize = 5;
+const NODES_MAX: usize = 6;
 
 /// What a connection between nodes carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,6 +111,40 @@ pub struct Hold {
     pub below: usize,
 }
 
+/// The link by which one node sends to all others.
+#[derive(Debug)]
+pub struct Uplink {
+    node: NodeId,
+    bytes_per_ms: usize,
+    /// The nodes for which data waits share the link in this proportion.
+    weights: [usize; NODES_MAX],
+    /// The bytes that each node may still get in the millisecond from `now_us`.
+    credit: [usize; NODES_MAX],
+    is_waiting: [bool; NODES_MAX],
+    now_us: u64,
+}
+
+impl Uplink {
+    pub fn new(node: NodeId, megabytes_per_second: usize, weights: &[usize]) -> Self {
+        let weights = std::array::from_fn(|to| weights.get(to).copied().unwrap_or(1));
+        let bytes_per_ms = 1_000 * megabytes_per_second;
+        Self { node, bytes_per_ms, weights, credit: [0; NODES_MAX], is_waiting: [false; NODES_MAX], now_us: 0 }
+    }
+
+    fn carry(&mut self, now_us: u64, to: NodeId, bytes: usize) -> usize {
+        if std::mem::replace(&mut self.now_us, now_us) != now_us {
+            let is_waiting = std::mem::take(&mut self.is_waiting);
+            let weights: [usize; NODES_MAX] = std::array::from_fn(|to| self.weights[to] * usize::from(is_waiting[to]));
+            let sum = weights.iter().sum::<usize>().max(1);
+            self.credit = weights.map(|weight| self.bytes_per_ms * weight / sum);
+        }
+        let carried = bytes.min(self.credit[to]);
+        self.credit[to] -= carried;
+        self.is_waiting[to] |= carried < bytes;
+        carried
+    }
+}
+
 /// The state of all links.
 #[derive(Debug)]
 pub struct Links {
@@ -129,6 +163,7 @@ pub struct Links {
     pub latency_us: u64,
     /// The MB/s of the links to each node, if they are limited.
     pub bandwidth: [Option<u64>; NODES_MAX],
+    pub uplink: Option<Uplink>,
     /// When each link has sent all that it was given.
     free_us: [[u64; NODES_MAX]; NODES_MAX],
     /// Whether delays vary, with spikes.
@@ -141,8 +176,21 @@ impl Links {
     pub fn new(rough: bool, rng: Rng) -> Self {
         let none = [false; NODES_MAX];
         let (cut, cut_up, cut_down, is_off) = ([none; NODES_MAX], none, none, none);
-        let (bandwidth, free_us, holds) = Default::default();
-        Self { cut, holds, cut_up, cut_down, is_off, loss_per_mille: 0, latency_us: 0, bandwidth, free_us, rough, rng }
+        let (bandwidth, uplink, free_us, holds) = Default::default();
+        Self {
+            cut,
+            holds,
+            cut_up,
+            cut_down,
+            is_off,
+            loss_per_mille: 0,
+            latency_us: 0,
+            bandwidth,
+            uplink,
+            free_us,
+            rough,
+            rng,
+        }
     }
 
     /// Returns how long a message between a client and a node takes.
@@ -179,6 +227,11 @@ impl net::Links for Links {
         let Some(bandwidth) = self.bandwidth[to].filter(|_| bytes > 1_500) else { return now_us };
         self.free_us[from][to] = self.free_us[from][to].max(now_us) + bytes as u64 / bandwidth;
         self.free_us[from][to]
+    }
+
+    fn carry(&mut self, now_us: u64, (from, to): (NodeId, NodeId), bytes: usize) -> usize {
+        let uplink = self.uplink.as_mut().filter(|uplink| uplink.node == from && bytes > 1_500);
+        uplink.map_or(bytes, |uplink| uplink.carry(now_us, to, bytes))
     }
 
     fn is_held(&self, from: NodeId, to: NodeId) -> bool {

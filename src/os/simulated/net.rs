@@ -24,6 +24,10 @@ pub trait Links {
     fn sent_us(&mut self, now_us: u64, _hosts: (usize, usize), _bytes: usize) -> u64 {
         now_us
     }
+    /// Returns how many of these bytes a host's link, which its connections share, carries in this millisecond.
+    fn carry(&mut self, _now_us: u64, _hosts: (usize, usize), bytes: usize) -> usize {
+        bytes
+    }
     /// Returns whether nothing gets from one host to another now.
     fn is_held(&self, from: usize, to: usize) -> bool;
     /// Returns whether what a host sends on a connection that it has opened is held. `number` counts the connections
@@ -35,12 +39,14 @@ pub trait Links {
 
 /// How much of a connection's data the simulator can see.
 const OPENING_BYTES: usize = 128;
+/// A write joins the previous one unless that has this size. A segment arrives only when all of it is sent.
+const SEGMENT_BYTES: usize = 512 << 10;
 
 #[derive(Debug)]
 enum Segment {
     Syn,
     SynAck,
-    Data(Vec<u8>),
+    Data(BytesMut),
     Fin,
     Rst,
 }
@@ -65,6 +71,18 @@ struct End {
 impl End {
     fn send(&mut self, segment: Segment) {
         self.sent.push_back((None, segment));
+    }
+
+    /// Takes the next segment if it is due, or as much of its data as the link carries.
+    fn next_due(&mut self, now_us: u64, hosts: (usize, usize), links: &mut dyn Links) -> Option<Segment> {
+        let (_, segment) = self.sent.front_mut().filter(|(due_us, _)| *due_us <= Some(now_us + 1_000))?;
+        if let Segment::Data(data) = segment {
+            let carried = links.carry(now_us, hosts, data.len());
+            if carried < data.len() {
+                return (carried > 0).then(|| Segment::Data(data.split_to(carried)));
+            }
+        }
+        self.sent.pop_front().map(|(_, segment)| segment)
     }
 
     fn wake(&mut self) {
@@ -101,15 +119,14 @@ impl Network {
             let mut ends = connection.lock();
             for (from, to) in [(0, 1), (1, 0)] {
                 let hosts = (ends[from].host, ends[to].host);
-                for (due_us, segment) in ends[from].sent.iter_mut().rev().take_while(|(due_us, _)| due_us.is_none()) {
+                let seen = ends[from].sent.partition_point(|(due_us, _)| due_us.is_some());
+                for (due_us, segment) in ends[from].sent.range_mut(seen..) {
                     let bytes = if let Segment::Data(data) = segment { data.len() } else { 0 };
                     *due_us = Some(links.sent_us(now_us, hosts, bytes) + links.delay_us(hosts.0, hosts.1));
                 }
                 let is_held = from == 0 && links.is_connection_held(hosts, ends[0].number, &ends[0].opening);
-                let is_due = |(due_us, _): &mut (Option<u64>, Segment)| {
-                    *due_us <= Some(now_us + 1_000) && !is_held && !links.is_held(hosts.0, hosts.1)
-                };
-                while let Some((_, segment)) = ends[from].sent.pop_front_if(is_due) {
+                let is_open = !is_held && !links.is_held(hosts.0, hosts.1);
+                while is_open && let Some(segment) = ends[from].next_due(now_us, hosts, links) {
                     let listener = listeners[hosts.1].as_ref().filter(|listener| !listener.is_closed());
                     let accept = listener.map(|listener| || drop(listener.send(TcpStream::new(connection, 1))));
                     receive(&mut ends[to], segment, accept);
@@ -283,8 +300,8 @@ impl AsyncWrite for OwnedWriteHalf {
         }
         end.opening.extend(bytes.iter().take(OPENING_BYTES - end.opening.len()));
         match end.sent.back_mut() {
-            Some((None, Segment::Data(unsent))) => unsent.extend_from_slice(bytes),
-            _ => end.send(Segment::Data(bytes.to_vec())),
+            Some((None, Segment::Data(unsent))) if unsent.len() < SEGMENT_BYTES => unsent.extend_from_slice(bytes),
+            _ => end.send(Segment::Data(bytes.into())),
         }
         Poll::Ready(Ok(bytes.len()))
     }

@@ -15,6 +15,7 @@ pub mod producer;
 pub mod queue_admin;
 pub mod queue_worker;
 pub mod session;
+pub mod stopwatch;
 
 use katomic::leader::request::{Request, Response};
 

@@ -15,7 +15,7 @@ fn enlarged(mut request: Request, bytes: usize) -> Request {
     request
 }
 
-fn is_written(answer: Option<&Response>) -> bool {
+pub(super) fn is_written(answer: Option<&Response>) -> bool {
     matches!(answer, Some(Response::Produced(parts)) if matches!(parts[..], [Ok(Acked::Written(_))]))
 }
 

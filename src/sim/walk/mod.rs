@@ -1,9 +1,10 @@
 //! The operator's walk: random sequences of ordinary operations under transactional load, against a model of what must
 //! be readable.
 //!
-//! This folder knows nothing of the product. `sim/operator.rs` plays it on simulated nodes, and the wire tests on real
+//! This folder knows nothing of the product. `sim/operator/` plays it on simulated nodes, and the wire tests on real
 //! processes. A new feature adds its operations to `steps.rs`, and what they may cost to `model.rs`.
 
+mod ballast;
 mod checks;
 mod link;
 mod model;
@@ -13,10 +14,11 @@ pub mod steps;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+pub use ballast::Limits;
 pub use link::LinkStep;
 pub use play::play;
 
-/// The machines that a walk may use. They are numbered from 0.
+/// The machines that a drawn walk may use. They are numbered from 0. A plan with more nodes needs one spare.
 pub const MACHINES: usize = 4;
 
 /// A topic's name, and the number of a partition.
@@ -67,6 +69,10 @@ pub trait Cluster {
     /// Removes a member, and erases its disk.
     fn remove(&mut self, node: usize);
     fn lead(&mut self, node: usize);
+    /// Returns None for real processes. They replace and restart nodes without ballast, and fill no disk.
+    fn limits(&mut self) -> Option<&mut dyn Limits> {
+        None
+    }
 
     fn create_topic(&mut self, topic: &'static str, settings: &str);
     fn delete_topic(&mut self, topic: &'static str);

@@ -23,6 +23,8 @@ pub struct Model {
     /// Those of each topic, and of the cluster.
     settings: BTreeMap<Option<&'static str>, Settings>,
     pub partitions: BTreeMap<Partition, Bounds>,
+    /// A node evicts tiered records before their local retention ends.
+    pub are_disks_full: bool,
 }
 
 impl Model {
@@ -57,7 +59,11 @@ impl Model {
         let by_redpanda = own("redpanda.storage.mode").or(own("redpanda.remote.write")).or(by_default);
         let has_limit = limits("local.retention") || matches!(by_redpanda, Some("true" | "tiered"));
         let bounds = self.partitions.get_mut(&of).expect("the model has the partition");
-        if is_tiering && is_tiered && has_limit && own("remote.log.copy.disable") != Some("true") {
+        if is_tiering
+            && is_tiered
+            && (has_limit || self.are_disks_full)
+            && own("remote.log.copy.disable") != Some("true")
+        {
             bounds.may_be_remote = end;
         }
         if get(None, "katomic.retention.paused") == Some("true") {

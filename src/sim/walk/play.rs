@@ -97,6 +97,9 @@ impl Walk<'_> {
                 self.join();
                 self.leave(*old);
             }),
+            Step::Replace(number) if members.len() > 2 => self.replace(member(number)),
+            Step::ComeBack(number) if members.len() > 2 => self.come_back(member(number)),
+            Step::Fill(is_leaders_smallest) => self.fill(is_leaders_smallest),
             Step::Lead(number) => {
                 self.end_lag();
                 self.cluster.lead(member(number));
@@ -129,6 +132,7 @@ impl Walk<'_> {
             }
             Step::Lose(part, number) => self.lose(part, number),
             Step::MoveStore { is_complete } => self.move_store(is_complete),
+            Step::Replace(_) | Step::ComeBack(_) => {}
             Step::Join | Step::Leave(_) | Step::Lag(_) | Step::Upgrade | Step::Undelete | Step::Acls(_) => {}
         }
     }
@@ -206,16 +210,20 @@ impl Walk<'_> {
         self.settings = settings;
     }
 
-    fn join(&mut self) {
+    pub fn spare(&self) -> usize {
+        (0..=self.members.len()).find(|node| !self.members.contains(node)).expect("one machine is spare")
+    }
+
+    pub fn join(&mut self) {
         self.end_lag();
-        let node = (0..MACHINES).find(|node| !self.members.contains(node)).expect("one machine is spare");
+        let node = self.spare();
         self.cluster.start(node, self.settings, &self.members);
         self.cluster.add(node);
         self.cluster.await_ready(node);
         self.members.push(node);
     }
 
-    fn leave(&mut self, node: usize) {
+    pub fn leave(&mut self, node: usize) {
         self.lagging.take_if(|lagging| *lagging == node);
         self.end_lag();
         self.cluster.remove(node);

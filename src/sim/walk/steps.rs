@@ -66,6 +66,9 @@ const OF_STORAGE: [[(&str, &str); 2]; 7] = [
     [("segment.index.bytes=64", "segment.index.bytes="), ("message.max.bytes=2000", "message.max.bytes=")],
 ];
 
+/// One of this many walks grows to three nodes at its end, and takes a step with ballast.
+const BALLAST_EVERY: u64 = 5;
+
 /// One operation.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
@@ -80,6 +83,12 @@ pub enum Step {
     Leave(usize),
     /// Replaces every node, one after the other.
     ReplaceAll,
+    /// Kills a node, writes ballast, and replaces the node by one on a slow link.
+    Replace(usize),
+    /// The same, but the node returns. Others are restarted once it is in sync.
+    ComeBack(usize),
+    /// Fills all disks with ballast, and deletes it. The leader has the smallest disk, or else the largest.
+    Fill(bool),
     Lead(usize),
     /// Stops a node with SIGTERM, or kills it, and starts it again.
     Restart(usize, bool),
@@ -192,6 +201,12 @@ impl Plan {
             let topic = Some(pick(rng, &TOPICS)).filter(|_| rng.chance(750));
             let step = Step::Set(topic, pick(rng, &ORDERS)[usize::from(topic.is_none())]);
             steps.insert(rng.index(steps.len() + 1), step);
+        }
+        if seed % BALLAST_EVERY == BALLAST_EVERY - 1 {
+            let number = rng.index(60);
+            let step =
+                pick(rng, &[Step::Replace(number), Step::ComeBack(number), Step::Fill(number.is_multiple_of(2))]);
+            steps.extend([Step::Join, Step::Join, step]);
         }
         let kept = (0..steps.len()).map(|at| skipped >> at & 1 == 0);
         use LinkStep::{Copy, Delete, Pause, Promote};

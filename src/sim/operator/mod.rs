@@ -1,5 +1,9 @@
 //! Plays the operator's walk on simulated nodes. The oracle checks its invariants meanwhile.
 
+mod limits;
+
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
 use katomic::disk::FaultyDisk;
@@ -28,9 +32,9 @@ use super::node::NodeId;
 use super::records::{BatchNumber, Record};
 use super::run::{Summary, kept_ms, style};
 use super::trace;
-use super::walk::steps::Plan;
+use super::walk::steps::{Plan, Step};
 use super::walk::{
-    self, Batch, Cluster, Contents, Health, LinkStep, MACHINES, NO_RECORD, NodeSettings, Partition, pairs,
+    self, Batch, Cluster, Contents, Health, Limits, LinkStep, MACHINES, NO_RECORD, NodeSettings, Partition, pairs,
 };
 use super::world::{PROBE, RESTARTABLE, Setup, Staging, World, address, settings};
 
@@ -51,12 +55,15 @@ struct Simulated {
     stopped_us: Option<u64>,
     /// Nodes have gone down at about the same time, or the leader has while it was not protected.
     may_lose: bool,
+    /// Most nodes keep enough log that a node can get the ballast from it, and not only from a checkpoint.
+    keeps_log: bool,
+    longest_pause_ms: Rc<Cell<u64>>,
 }
 
 /// Plays a walk, with the delays and the load of a seed. Panics if it fails.
 pub fn run(seed: u64, plan: &Plan, is_verbose: bool) -> Summary {
     trace::set_verbose(is_verbose);
-    let (staging, mutant) = (vec![Staging::Auto; MACHINES], Mutant::None);
+    let (staging, mutant) = (vec![Staging::Auto; MACHINES.max(plan.nodes + 1)], Mutant::None);
     let (rough, has_store, upgraded_ms, proposal_timeout_ms) = (true, false, 0, 1_500);
     let mut world = World::stopped(Setup {
         seed,
@@ -70,7 +77,15 @@ pub fn run(seed: u64, plan: &Plan, is_verbose: bool) -> Summary {
         kept_ms: kept_ms(seed),
     });
     (world.voters, world.restarts_nodes) = (plan.nodes, false);
-    let mut cluster = Simulated { world, store: FaultyStore::new(), copy: None, stopped_us: None, may_lose: false };
+    let mut cluster = Simulated {
+        world,
+        store: FaultyStore::new(),
+        copy: None,
+        stopped_us: None,
+        may_lose: false,
+        keeps_log: plan.steps.iter().any(|step| matches!(step, Step::Replace(_) | Step::ComeBack(_))),
+        longest_pause_ms: Rc::default(),
+    };
     cluster.note(&format!("{plan:?}"));
     walk::play(&mut cluster, plan);
     Summary::of(&cluster.world)
@@ -152,7 +167,11 @@ impl Cluster for Simulated {
 
     fn start(&mut self, node: usize, settings: NodeSettings, seeds: &[usize]) {
         let (store, retention) = (self.store.view().store(), settings.backup_seconds.map(Duration::from_secs));
+        let keeps_log = self.keeps_log && node != 2;
         self.world.start_with(node, |options: &mut LogOptions| {
+            if keeps_log {
+                options.log_retained_bytes = 32 << 20;
+            }
             options.seeds = seeds.iter().copied().map(address).collect();
             options.archive = simulation::archiving_with(store, settings.is_tiering, retention);
             options.feature_level_max =
@@ -212,6 +231,10 @@ impl Cluster for Simulated {
             }
             leader == Some(node)
         });
+    }
+
+    fn limits(&mut self) -> Option<&mut dyn Limits> {
+        Some(self)
     }
 
     fn create_topic(&mut self, topic: &'static str, settings: &str) {
