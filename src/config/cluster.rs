@@ -9,7 +9,6 @@ use serde_json::{Map, Value};
 
 use super::leader_preference::{self, LeaderPreference};
 use super::settings::Settings;
-use super::settings::added::{HANDOVER_ENABLE, LEADERS_PREFERENCE};
 use super::{ConfigError, Mode};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::settings::{
@@ -49,8 +48,8 @@ const LATER: [&str; 29] = [
     "katomic.txn.ids.max",
     "katomic.network.out.bytes.per.second",
     "katomic.reads.spread",
-    HANDOVER_ENABLE,
-    LEADERS_PREFERENCE,
+    "katomic.leader.handover.enable",
+    "default_leaders_preference",
 ];
 
 /// Redpanda's properties that describe one node and are no setting here.
@@ -101,7 +100,8 @@ fn is_secret(name: &str) -> bool {
 pub(crate) fn has_value(settings: &Settings, name: &str, value: &str) -> bool {
     let mut changed = settings.clone();
     let now = value_in(settings, name);
-    now.is_some() && changed.set(name, value).is_ok() && value_in(&changed, name) == now
+    let is_valid = Settings::reason_to_skip(name, value).is_none() && changed.set(name, value).is_ok();
+    now.is_some() && is_valid && value_in(&changed, name) == now
 }
 
 /// Returns the value of a setting. Of the security settings, only the limits on connections are shown.
@@ -142,14 +142,14 @@ pub(crate) fn read(name: &str, value: &str, level: u16) -> Result<String, String
             return setting.read(value);
         }
         // Earlier releases store it too, so it needs no level. Only a node's start skips an invalid value.
-        if name == LEADERS_PREFERENCE {
+        if name == "default_leaders_preference" {
             let invalid = || ConfigError::bad(name, value, leader_preference::EXPECTED).to_string();
             return LeaderPreference::parse(value).map(|preference| preference.to_string()).ok_or_else(invalid);
         }
         let mut settings = Settings::for_mode(Mode::Production);
         settings.set(name, value).map_err(|error| error.to_string())?;
         let needed = match name {
-            HANDOVER_ENABLE => 5,
+            "katomic.leader.handover.enable" => 5,
             "katomic.txn.logged.id.prefixes" | "katomic.network.out.bytes.per.second" | "katomic.reads.spread" => 4,
             "katomic.page.records" => 3,
             DEFAULT_TXN_ORDER => 2,

@@ -195,7 +195,6 @@ impl Log {
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity, entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
-        peers.share_fitness(sequencer.fitness.clone());
         peers.secure(options.transport.tls);
         peers.super_users.get_or_init(|| options.transport.super_users);
         peers.elections().set_timing(options.raft_timing);

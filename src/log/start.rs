@@ -217,6 +217,7 @@ pub(crate) fn locate_in(wal: &Wal, file_bytes_max: u64) -> Locate {
 pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: CheckpointTimes) -> Result<Raft, LogError> {
     let identity = parts.peers.identity().clone();
     let id = identity.node_id;
+    parts.peers.share_fitness(parts.sequencer.fitness.clone());
     let config = config(&identity.kafka_cluster_id(), parts.peers.elections().timing());
     let config = config.validate().map_err(|error| LogError::Raft(error.to_string()))?;
     let machine = StateMachine {
@@ -272,19 +273,22 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
         }
         return Ok(raft);
     }
-    match identity.role {
-        Role::Alone => {
-            let members = BTreeMap::from([(id, parts.peers.me().clone())]);
-            raft.initialize(members).await.map_err(|error| failed(&error))?;
-        }
-        Role::Founder(members) => {
-            bootstrap::invite(&parts.peers, &members).await;
-            tracing::info!(members = ?members.keys(), "the cluster is formed");
-            raft.initialize(members).await.map_err(|error| failed(&error))?;
-        }
-        Role::Invited => {}
-    }
+    form_cluster(&raft, &parts.peers, identity.role).await?;
     Ok(raft)
+}
+
+/// Writes the first membership, unless this node waits for a leader to send it.
+async fn form_cluster(raft: &Raft, peers: &Arc<Peers>, role: Role) -> Result<(), LogError> {
+    let members = match role {
+        Role::Alone => BTreeMap::from([(peers.identity().node_id, peers.me().clone())]),
+        Role::Founder(members) => {
+            bootstrap::invite(peers, &members).await;
+            tracing::info!(members = ?members.keys(), "the cluster is formed");
+            members
+        }
+        Role::Invited => return Ok(()),
+    };
+    raft.initialize(members).await.map_err(|error| LogError::Raft(error.to_string()))
 }
 
 /// Passes leadership changes to the sequencer until Raft stops. The channel is not updated on each commit.
