@@ -1,6 +1,7 @@
 """Runs `faults.sh --lasting`: one long fault at a time, under the progress rule. Takes the arguments of drive.py."""
 
 import argparse
+import contextlib
 import random
 import sys
 import time
@@ -13,6 +14,7 @@ from final import FinalReader
 from lasting import LastingNemesis, Violation
 from nodes import Node
 from schedule import Choice, Schedule
+from sickness import HeavyClients
 
 # At five write operations a second, a sync waits behind the segment writes for up to about this long.
 THROTTLED_SYNC_SECONDS = 2.0
@@ -91,15 +93,19 @@ class LastingRun(drive.Run):
         bound = progress.bound_seconds(choice.name, self.options.progress_bound, step_seconds(choice))
         # A write can wait behind one sync and then needs its own; the probe allows twice that.
         self.probe.timeout = probe.TIMEOUT_SECONDS + 4 * step_seconds(choice)
-        self.probe.take_errors()
-        self.nemesis.milliseconds, self.nemesis.window_start = choice.milliseconds or 0, time.monotonic()
+        heavy = HeavyClients(self.bootstrap) if choice.name in progress.SICK else None
         injected: list[str] = []
         try:
-            with self.nemesis.held(choice.name, draws, injected):
-                if injected:
-                    self.done.update(injected)
-                    time.sleep(progress.hold_seconds(bound))
-                    self.check_progress(choice, bound)
+            with heavy.at_work() if heavy else contextlib.nullcontext():
+                self.probe.take_errors()
+                self.nemesis.milliseconds, self.nemesis.window_start = choice.milliseconds or 0, time.monotonic()
+                with self.nemesis.held(choice.name, draws, injected):
+                    if injected:
+                        self.done.update(injected)
+                        time.sleep(progress.hold_seconds(bound))
+                        self.check_progress(choice, bound)
+                        if heavy:
+                            self.check_heavy_progress(choice, bound, heavy)
         finally:
             self.cluster.call("heal")
             if self.cluster.down:
@@ -113,6 +119,16 @@ class LastingRun(drive.Run):
         print(f"{'':10}{choice} for {end - start:.1f} s: longest gap between writes {gap:.1f} s ({rule})", flush=True)
         if detail := progress.violation(acks, start, end, bound):
             self.violations.append(("no progress", f"{choice}: {detail}; the probe got {self.probe.take_errors()}"))
+
+    def check_heavy_progress(self, choice: Choice, bound: float | None, heavy: HeavyClients) -> None:
+        """Applies the progress rule to the bulk writer and the reader of old records."""
+        start = self.nemesis.window_start
+        end = time.monotonic()
+        for client, acks in (("bulk writer", list(heavy.writes)), ("reader of old records", list(heavy.reads))):
+            gap = progress.longest_gap(acks, start, end)
+            print(f"{'':10}longest gap of the {client}: {gap:.1f} s", flush=True)
+            if bound is not None and gap > bound:
+                self.violations.append(("no progress", f"{choice}: the {client} stood still for {gap:.1f} s"))
 
     def read_from(self, reader: FinalReader, node: int) -> Any:
         """Reads a node's copy of all topics. After damage to disks, a replica that was not compared fails the run."""

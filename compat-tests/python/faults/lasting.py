@@ -9,9 +9,11 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
+from functools import partial
 
 import damage
 import progress
+import sickness
 import slowness
 from confluent_kafka import TopicPartition
 from final import FinalReader
@@ -125,6 +127,52 @@ class LastingNemesis(Nemesis):
         bridge, unreachable, dead = followers[0], followers[1:majority], followers[majority:]
         with self.killed(dead, False), self.cut(f"{leader}|{listed(unreachable)}"):
             yield f"killed {listed(dead)}, leader {leader} reaches only {bridge}"
+
+    # ---- one sick node
+
+    @contextlib.contextmanager
+    def sick(self, node: int, fault: AbstractContextManager[object]) -> Iterator[str]:
+        """Holds a fault of one node. Before it ends, another node must lead."""
+        with fault:
+            yield f"node {node}"
+            if self.cluster.leader() == node:
+                raise Violation("no progress", f"the sick node {node} still leads")
+
+    def hung_disk(self, node: int) -> AbstractContextManager[str]:
+        """Freezes a node's file system, so that no write returns."""
+        return self.sick(node, self.disk("freeze-disk", "thaw-disk", node))
+
+    def full_disk(self, node: int) -> AbstractContextManager[str]:
+        """Fills a node's file system."""
+        return self.sick(node, sickness.full_disk(self.nodes[node]))
+
+    def starved(self, node: int) -> AbstractContextManager[str]:
+        """Lets a node's process run for 20 ms of every 200."""
+        return self.sick(node, sickness.running(partial(sickness.starve, self.nodes[node].pid())))
+
+    def fault_freeze_disk_leader(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Lasts long enough for a handover, unlike the short fault of this name."""
+        return self.hung_disk(self.leader(draws))
+
+    def fault_freeze_disk_follower(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Hangs a follower's disk."""
+        return self.hung_disk(self.follower(draws))
+
+    def fault_full_disk_leader(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Fills the leader's disk."""
+        return self.full_disk(self.leader(draws))
+
+    def fault_full_disk_follower(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Fills a follower's disk."""
+        return self.full_disk(self.follower(draws))
+
+    def fault_starve_leader(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Starves the leader."""
+        return self.starved(self.leader(draws))
+
+    def fault_starve_follower(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Starves a follower."""
+        return self.starved(self.follower(draws))
 
     # ---- disks
 

@@ -22,10 +22,12 @@ EXEMPT = {
     "cut-clients-from-leader": "the leader keeps its majority, and cannot know that clients do not reach it",
     "wipe-log": "no majority has its log",
 }
+# One node is sick. The rule also applies to a bulk writer and a reader of old records.
+SICK = {f"{fault}-{role}" for fault in ("freeze-disk", "full-disk", "starve") for role in ("leader", "follower")}
 
 
 class Ack(NamedTuple):
-    """An acknowledged write of the probe. Both times are seconds of the monotonic clock."""
+    """An acknowledged write, or a finished read. Both times are seconds of the monotonic clock."""
 
     sent: float
     received: float
