@@ -165,7 +165,7 @@ pub(crate) async fn serve_secured(
                 .with_graceful_shutdown(stop)
                 .await
         }
-        None => axum::serve(listener, router).with_graceful_shutdown(stop).await,
+        None => axum::serve(listener::Bounded::new(listener), router).with_graceful_shutdown(stop).await,
     }
 }
 

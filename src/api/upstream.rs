@@ -22,6 +22,7 @@ use crate::config::limits::{
     FORWARD_MS_MAX, FORWARDED_REQUESTS_MAX, PIPELINE_REQUESTS_MAX, RELAYED_ANSWER_BYTES_MAX, RELAYED_BYTES_MAX,
     UPSTREAM_CONNECT_MS_MAX,
 };
+use crate::config::open_files::Port;
 use crate::leader::request::Caller;
 use crate::log::{Log, Member};
 use crate::tls::{ReadHalf, WriteHalf};
@@ -83,6 +84,7 @@ impl Upstream {
         let (connected, connecting) = oneshot::channel();
         let (route, to, caller) = (route.cloned(), to.clone(), caller.clone());
         tokio::spawn(async move {
+            let Some(_permit) = Port::Relay.admit() else { return Port::Relay.note_full(&caller.host) };
             if let Err(error) = write(route, &to, &caller, connected, outgoing).await {
                 tracing::info!(node = to.node_id, host = to.host, port = to.port, %error, "cannot relay requests");
             }

@@ -18,6 +18,7 @@ pub mod limits;
 pub mod listeners;
 pub(crate) mod log_throttle;
 pub mod logging;
+pub(crate) mod open_files;
 #[cfg(test)]
 mod reference;
 pub mod reload;

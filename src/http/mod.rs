@@ -40,14 +40,12 @@ use tokio::task::JoinSet;
 use crate::api::Api;
 use crate::config::address::Address;
 use crate::config::limits::ACCEPT_RETRY_MS;
-use crate::config::log_throttle::LogThrottle;
-use crate::config::security::http::{HttpListener, Service};
+use crate::config::open_files::Port;
+use crate::config::security::http::{HttpListener, REGISTRY, Service};
 use crate::tls::Tls;
 pub(crate) use login::Logins;
 pub(crate) use registry::{Registry, THREAD as PARSER_THREAD, Views};
 
-/// The most open connections of all listeners. Any further one is closed at once.
-const CONNECTIONS_MAX: usize = 1_024;
 /// How long pending responses may take during a stop.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -67,6 +65,10 @@ impl Listener {
         let (name, service, advertised) = (settings.name.clone(), settings.service, settings.advertised.clone());
         Self { name, tls, logins, service, advertised, meters: meters::Meters::of(service) }
     }
+
+    fn port(&self) -> Port {
+        if self.service == REGISTRY { Port::SchemaRegistry } else { Port::HttpProxy }
+    }
 }
 
 /// Serves the listeners until `stop` turns true. `api` is set once the node may serve clients.
@@ -76,7 +78,6 @@ pub(crate) async fn serve(
     registry: Option<Arc<Registry>>,
     mut stop: watch::Receiver<bool>,
 ) {
-    static THROTTLE: LogThrottle = LogThrottle::new();
     let register = |(socket, listener)| (TcpListener::from_std(socket).expect("it was bound by tokio"), listener);
     let sockets: Vec<(TcpListener, Arc<Listener>)> = sockets.into_iter().map(register).collect();
     let (mut connections, of_connections) = (JoinSet::new(), stop.clone());
@@ -93,13 +94,18 @@ pub(crate) async fn serve(
             // The panic hook has logged a panic.
             Some(_) = connections.join_next() => {}
             (accepted, at, _) = accept => match accepted {
-                Ok(client) if connections.len() < CONNECTIONS_MAX => {
-                    let (listener, stop) = (sockets[at].1.clone(), of_connections.clone());
-                    connections.spawn(connection::serve(client, listener, node.clone(), stop));
+                Ok(client) => {
+                    let listener = sockets[at].1.clone();
+                    let Some(permit) = listener.port().admit() else {
+                        listener.port().note_full(&client.1);
+                        continue;
+                    };
+                    let serving = connection::serve(client, listener, node.clone(), of_connections.clone());
+                    connections.spawn(async move {
+                        let _permit = permit;
+                        serving.await;
+                    });
                 }
-                Ok((_, peer)) => if let Some(left_out) = THROTTLE.allow() {
-                    tracing::warn!(%peer, limit = CONNECTIONS_MAX, left_out, "HTTP connection refused: too many are open");
-                },
                 Err(error) => {
                     tracing::error!(%error, "cannot accept HTTP connections");
                     tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;

@@ -1,11 +1,15 @@
-//! The limits on new connections: `max.connections.per.ip` and `max.connection.creation.rate`.
+//! The limits on new connections: `max.connections.per.ip` and `max.connection.creation.rate`. It also counts the
+//! refusals of all ports.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dashmap::DashMap;
+use metrics::{counter, describe_counter};
 use tokio::time::Instant;
+
+use crate::config::open_files::{PORTS, Port};
 
 /// After a quiet time, the connections of this long are accepted at once.
 const BURST: Duration = Duration::from_secs(1);
@@ -60,6 +64,20 @@ impl Admission {
         let now = Instant::now();
         self.paid_at = self.interval.map(|interval| self.paid_at.map_or(now, |at| at.max(now)) + interval);
         Some(slot)
+    }
+}
+
+/// Counts a connection that was closed for lack of room.
+pub(crate) fn count_refusal(port: Port) {
+    counter!("katomic_connections_refused_total", "port" => port.name()).increment(1);
+}
+
+/// Registers the help texts of the metrics that this file records.
+pub(crate) fn describe_metrics() {
+    describe_counter!("katomic_connections_refused_total", "Connections closed because too many were open, by port");
+    for port in PORTS {
+        // `increase` sees the first refusal only if the series existed before it.
+        counter!("katomic_connections_refused_total", "port" => port.name()).increment(0);
     }
 }
 

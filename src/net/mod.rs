@@ -34,15 +34,15 @@ use tokio::task::JoinSet;
 
 use crate::api::{Api, Called, Caller, Fault, Frame, Reply};
 use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX};
-use crate::config::log_throttle::LogThrottle;
+use crate::config::open_files::{Permit, Port};
 use crate::egress::Sender;
 use crate::log::Relayed;
 use crate::tls::Tls;
 use crate::traces::Tracer;
 use crate::types::ConnectionId;
 use crate::types::acl::ANONYMOUS;
-pub(crate) use admission::Admission;
 use admission::Slot;
+pub(crate) use admission::{Admission, count_refusal, describe_metrics};
 use connection::{Connection, Shared};
 use stream::Stream;
 
@@ -337,6 +337,7 @@ pub(crate) async fn serve_secured<S: Service>(
     let shared = Shared { requests, reserve, answers: Arc::default(), stop: stop.clone() };
     loop {
         let has_room = connections.len() < settings.connections_max;
+        let permit = || if has_room { Port::Kafka.admit().ok_or("ulimit -n") } else { Err("max.connections") };
         tokio::select! {
             biased;
             () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
@@ -345,16 +346,20 @@ pub(crate) async fn serve_secured<S: Service>(
                 tracing::warn!(connections = connections.len(), "closing the clients' connections: the disk stalls");
                 connections.abort_all();
             }
-            Some(relayed) = async { relays.as_mut()?.recv().await } => match &relay_service {
-                Some(service) if has_room => drop(connections.spawn(serve_relayed(relayed, service, settings, &shared))),
-                Some(_) | None => log_refusal(&relayed.host, "max.connections"),
+            Some(relayed) = async { relays.as_mut()?.recv().await } => match (permit(), &relay_service) {
+                (Ok(permit), Some(service)) => {
+                    connections.spawn(serve_relayed(relayed, permit, service, settings, &shared));
+                }
+                (refused, _) => log_refusal(&relayed.host, refused.err().unwrap_or("max.connections")),
             },
             (at, accepted) = async { admission.ready().await; accept(&listeners).await } => match accepted {
-                Ok((_, peer)) if !has_room => log_refusal(&peer, "max.connections"),
-                Ok(client) => match admission.admit(client.1.ip()) {
-                    Some(slot) => drop(connections.spawn(serve_client(client, slot, &services[at], settings, &shared))),
-                    None => log_refusal(&client.1, "max.connections.per.ip"),
-                },
+                Ok(client) => {
+                    let with_slot = |permit| Ok((permit, admission.admit(client.1.ip()).ok_or("max.connections.per.ip")?));
+                    match permit().and_then(with_slot) {
+                        Ok(held) => drop(connections.spawn(serve_client(client, held, &services[at], settings, &shared))),
+                        Err(limit) => log_refusal(&client.1, limit),
+                    }
+                }
                 Err(error) => {
                     // Usually out of file descriptors. No event signals that one is free, so retry after a pause.
                     tracing::error!(%error, "cannot accept connections");
@@ -375,11 +380,8 @@ pub(crate) async fn serve_secured<S: Service>(
 }
 
 fn log_refusal(peer: &dyn std::fmt::Display, limit: &str) {
-    static THROTTLE: LogThrottle = LogThrottle::new();
     METRICS.errors.increment(1);
-    if let Some(left_out) = THROTTLE.allow() {
-        tracing::warn!(%peer, limit, left_out, "connection refused: too many are open");
-    }
+    Port::Kafka.note_refusal(peer, limit);
 }
 
 /// Numbers a new connection, and returns its client and its service.
@@ -403,7 +405,7 @@ fn set_up_socket(socket: &TcpStream, peer: SocketAddr) -> String {
 /// Returns the task of an accepted connection.
 fn serve_client<S: Service>(
     (socket, peer): (TcpStream, SocketAddr),
-    slot: Slot,
+    held: (Permit, Slot),
     (service, tls): &Served<S>,
     settings: NetSettings,
     shared: &Shared,
@@ -411,7 +413,7 @@ fn serve_client<S: Service>(
     let (mut caller, service) = register(service, ANONYMOUS, &set_up_socket(&socket, peer));
     let (tls, shared, counted) = (tls.clone(), shared.clone(), Counted::new());
     async move {
-        let (_held, mut stop, fd) = ((counted, slot), shared.stop.clone(), socket.as_raw_fd());
+        let (_held, mut stop, fd) = ((counted, held), shared.stop.clone(), socket.as_raw_fd());
         let establishing = Box::pin(login::establish((socket, peer), tls.as_deref(), service.clone(), &mut caller));
         let stream = tokio::select! {
             biased;
@@ -427,6 +429,7 @@ fn serve_client<S: Service>(
 /// Returns the task of a connection that another node relays.
 fn serve_relayed<S: Service>(
     relayed: Relayed,
+    permit: Permit,
     service: &S,
     settings: NetSettings,
     shared: &Shared,
@@ -438,7 +441,7 @@ fn serve_relayed<S: Service>(
         Connection::new((stream, relayed.socket), (address, 0).into(), service, caller, settings, shared.clone());
     let counted = Counted::new();
     async move {
-        let _counted = counted;
+        let _held = (counted, permit);
         connection.await;
     }
 }

@@ -320,6 +320,7 @@ fn describe_metrics() {
     crate::api::security::describe_metrics();
     crate::http::describe_metrics();
     crate::log::describe_metrics();
+    crate::net::describe_metrics();
     crate::sasl::describe_metrics();
     crate::tls::describe_metrics();
     crate::read::sessions::describe_metrics();

@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 
 use crate::admin::metrics::process::memory_limit;
 use crate::config::limits::{OPEN_SEGMENT_FILES_DEFAULT, REQUEST_BYTES_MAX};
+use crate::config::open_files::Budget;
 use crate::config::settings::{Settings, bytes};
 use crate::os::tasks::spawn_boxed;
 use crate::read::Reader;
@@ -14,9 +15,11 @@ use crate::segments::Segments;
 
 /// A container's limit can change while it runs.
 const MEMORY_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The most evicted segments that stay open for responses (`Files::range_permit`).
+const SENT_SEGMENTS_MAX: usize = 1_024;
 
-/// Lowers the connection and segment limits to fit the limit on open files. Clients get half. Cached segments get a
-/// quarter, or an eighth of a low limit. The rest is for segments that are being sent, the log and the other ports.
+/// Fits the limits on segments and connections to the limit on open files. Cached segments get a quarter, or an eighth
+/// of a low limit. The [`Budget`] divides the rest among the ports.
 pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let share = if limit >= 8_192 { limit / 4 } else { limit / 8 };
@@ -25,8 +28,13 @@ pub(super) fn fit_open_files(settings: &mut Settings, limit: u64) {
         // The default asks for as many as there are. The segment writer warns if they are too few.
         *segments = (*segments).min(share);
     }
-    if *connections > limit / 2 || *segments > share {
-        (*connections, *segments) = ((*connections).min(limit / 2), (*segments).min(share));
+    // As many segments may be open again for responses that are being sent.
+    let cached = bytes((*segments).min(share));
+    let budget = Budget::new(bytes(limit), cached + cached.min(SENT_SEGMENTS_MAX), crate::net::count_refusal);
+    let kafka_max = i64::try_from(budget.kafka_max()).unwrap_or(i64::MAX);
+    budget.install();
+    if *connections > kafka_max || *segments > share {
+        (*connections, *segments) = ((*connections).min(kafka_max), (*segments).min(share));
         tracing::warn!(
             limit,
             connections,

@@ -21,6 +21,7 @@ use super::handshake::{Agreement, Capabilities, Claim};
 use super::message::{self, Answer, Ballot, Class, ClusterStatus, Hello, PeerRequest};
 use super::{CONNECT_WITHIN, Counted, Peers, catch_up};
 use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_MAX};
+use crate::config::open_files::Port;
 use crate::log::raft::types::{self, LogId, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
 use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive};
@@ -52,8 +53,8 @@ pub async fn serve(listener: TcpListener, peers: Arc<Peers>) {
                 continue;
             }
         };
-        let Ok(permit) = permits.clone().try_acquire_owned() else {
-            tracing::warn!(%address, "too many connections between nodes; closed");
+        let Some(permit) = permits.clone().try_acquire_owned().ok().zip(Port::Rpc.admit()) else {
+            Port::Rpc.note_full(&address);
             continue;
         };
         let peers = peers.clone();
