@@ -967,7 +967,8 @@ def http_panels() -> list[dict]:
         graph(
             "HTTP connections and consumers",
             "short",
-            "On the node that has most. A node takes 1,024 connections and 1,000 consumer instances. Instances that "
+            "On the node that has most. The proxy and the registry take up to 1,024 connections each, and a node 1,000 "
+            "consumer instances. Instances that "
             "only rise are not deleted by their clients.",
             ("connections", "max(katomic_http_connections{@})"),
             ("consumer instances", "max(katomic_http_proxy_consumers{@})"),

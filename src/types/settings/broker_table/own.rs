@@ -57,7 +57,7 @@ pub(super) const OWN: &[Setting] = &[
         Long,
         Some("536870912"),
         Any,
-        "Free disk space below which this node refuses writes; at least 64 MiB.",
+        "Free disk space below which this node refuses writes; at least 64 MiB. A large checkpoint raises it.",
     ),
     setting("katomic.feature.level.max", Int, Some("5"), Any, "The highest feature level that this node agrees to."),
     setting(
