@@ -90,7 +90,9 @@ impl Voter {
         let has_margin = |report: Report| match cause {
             Cause::DiskStalled => report.slowest_call_ms <= leader.stalled_ms / 2,
             Cause::DiskFull => report.room_bytes >= leader.room_bytes.saturating_add(MORE_ROOM_BYTES),
-            Cause::DiskSlow | Cause::CpuStarved => true,
+            // Nodes that share a busy host are all late, and the leader most often.
+            Cause::CpuStarved => report.late_timers <= leader.late_timers / 4,
+            Cause::DiskSlow => true,
         };
         self.is_in_sync && self.is_fit() && self.report.is_none_or(has_margin)
     }
@@ -212,6 +214,10 @@ mod tests {
         assert_eq!(decide(&stalled), handover(3, Cause::DiskStalled));
         stalled.own.stalled_ms = 0;
         assert_eq!(decide(&stalled), Decision::Stay, "the call has returned");
+        let mut busy_host = led(3, Some(Cause::CpuStarved));
+        busy_host.own.late_timers = 28;
+        report(&mut busy_host, 2).late_timers = 10;
+        assert_eq!(decide(&busy_host), Decision::Stay);
         let starved = Situation { unfit_ms: 500, ..led(3, Some(Cause::CpuStarved)) };
         assert_eq!(decide(&starved), Decision::Stay, "the followers may be about to report the same");
     }

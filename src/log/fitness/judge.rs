@@ -111,6 +111,11 @@ impl Judge {
         self.samples.front().map_or(0, |sample| sample.stalled_ms)
     }
 
+    /// Returns how many of the recent timers were late.
+    pub fn late_timers(&self) -> u32 {
+        self.samples.iter().filter(|sample| sample.seen.late_by >= LATE_AFTER).count() as u32
+    }
+
     /// Returns the highest recent value of [`Judge::stalled_ms`].
     pub fn slowest_call_ms(&self) -> u64 {
         self.samples.iter().map(|sample| sample.stalled_ms).max().unwrap_or(0)

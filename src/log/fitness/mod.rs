@@ -81,6 +81,8 @@ pub(crate) struct Report {
     pub stalled_ms: u64,
     /// The highest value of `stalled_ms` in the last seconds.
     pub slowest_call_ms: u64,
+    /// How many of its recent timers were late.
+    pub late_timers: u32,
     /// The time since it was last unfit or restarted. `u64::MAX` if it never was.
     pub fit_ms: u64,
     pub handed_over: Option<HandedOver>,
@@ -165,8 +167,14 @@ impl Fitness {
         let unfit = judge.verdict();
         let mut own = self.own.lock();
         let before = own.report.unfit;
-        let slowest_call_ms = judge.slowest_call_ms();
-        own.report = Report { unfit, room_bytes, stalled_ms: judge.stalled_ms(), slowest_call_ms, ..own.report };
+        own.report = Report {
+            unfit,
+            room_bytes,
+            stalled_ms: judge.stalled_ms(),
+            slowest_call_ms: judge.slowest_call_ms(),
+            late_timers: judge.late_timers(),
+            ..own.report
+        };
         if unfit.is_some() {
             own.unfit_at = Some(Instant::now());
         }
