@@ -35,7 +35,9 @@ impl<T: Copy + Send + Sync + 'static> LastKnown<T> {
         });
         if is_first {
             let sender = self.0.clone();
-            spawn_blocking(move || drop(sender.send_replace(State { value: Some(measure()), began: None })));
+            spawn_blocking(move || {
+                sender.send_replace(State { value: Some(measure()), began: None });
+            });
         }
         let mut state = self.0.subscribe();
         async move {

@@ -31,6 +31,7 @@ use super::{ANSWER_WITHIN, Peers, catch_up};
 use crate::config::limits::{PEER_APPENDS_MAX, PEER_UNACKNOWLEDGED_BYTES_MAX};
 use crate::log::checkpoint::Cut;
 use crate::log::entry::Node;
+use crate::log::fitness::Cause;
 use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::{self, TypeConfig};
 use crate::types::{LogIndex, Term};
@@ -418,7 +419,10 @@ impl RaftNetworkV2<TypeConfig> for Client {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let least = snapshot.meta.last_log_id.map_or(0, |id| id.index());
-        tracing::info!(node = self.target, "a node needs more than the log has; a checkpoint is offered");
+        // A full node gets an offer twice a second until one fits, and logs its state itself.
+        if self.peers.fitness().reported(self.target).is_none_or(|report| report.unfit != Some(Cause::DiskFull)) {
+            tracing::info!(node = self.target, "a node needs more than the log has; a checkpoint is offered");
+        }
         let (peers, target) = (self.peers.clone(), self.target);
         let offering = async {
             let link = self.link(Class::Bulk).await?;
