@@ -17,7 +17,7 @@ from typing import NamedTuple
 SECOND = 10**9
 # The faults that may abort nothing if they come alone.
 ONE_NODE = re.compile(
-    r"(kill|stop|pause|cut|slow-disk|freeze-disk|full-disk|starve|clock|flip-bit)-(leader|follower)|cut-leader-(in|out|from-all)"
+    r"(kill|stop|pause|cut|slow-disk|freeze-disk|hang-disk|full-disk|starve|clock|flip-bit)-(leader|follower)|cut-leader-(in|out|from-all)"
     r"|cut-one-link|cut-clients-from-leader|transfer|replace|revert-disk|(clock|restart)-days-(ahead|behind)"
 )
 LOST = {"leader_lost", "restartable_id_fenced"}

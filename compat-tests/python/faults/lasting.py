@@ -150,11 +150,11 @@ class LastingNemesis(Nemesis):
         """Lets a node's process run for 20 ms of every 200."""
         return self.sick(node, sickness.running(partial(sickness.starve, self.nodes[node].pid())))
 
-    def fault_freeze_disk_leader(self, draws: random.Random) -> AbstractContextManager[str]:
-        """Lasts long enough for a handover, unlike the short fault of this name."""
+    def fault_hang_disk_leader(self, draws: random.Random) -> AbstractContextManager[str]:
+        """Hangs the leader's disk."""
         return self.hung_disk(self.leader(draws))
 
-    def fault_freeze_disk_follower(self, draws: random.Random) -> AbstractContextManager[str]:
+    def fault_hang_disk_follower(self, draws: random.Random) -> AbstractContextManager[str]:
         """Hangs a follower's disk."""
         return self.hung_disk(self.follower(draws))
 

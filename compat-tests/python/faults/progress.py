@@ -23,7 +23,7 @@ EXEMPT = {
     "wipe-log": "no majority has its log",
 }
 # One node is sick. The rule also applies to a bulk writer and a reader of old records.
-SICK = {f"{fault}-{role}" for fault in ("freeze-disk", "full-disk", "starve") for role in ("leader", "follower")}
+SICK = {f"{fault}-{role}" for fault in ("hang-disk", "full-disk", "starve") for role in ("leader", "follower")}
 
 
 class Ack(NamedTuple):
