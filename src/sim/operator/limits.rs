@@ -41,7 +41,7 @@ impl Simulated {
         world.run_until(WITHIN_MS, |world| world.probed.contains_key(&id));
         world.close(conn);
         match world.probed.get(&id)? {
-            Response::Produced(parts) => Some(parts[0].clone().map(drop)),
+            Response::Produced(parts) => Some(parts[0].map(drop)),
             Response::Refused(refusal) => Some(Err(*refusal)),
             _ => None,
         }
