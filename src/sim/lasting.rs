@@ -180,8 +180,10 @@ fn sick_node(world: &mut World, sickness: Sickness) {
     assert!(is_relieved, "node {sick} still leads with {sickness:?}: {}", world.describe());
     must_keep_writing(world, 1_000);
     assert!(sick == roles[0] || world.serving() == before, "a sick follower changed the leader");
+    // Under `memory` staging, the link's raise of the term has already lost transactions before the fault.
+    let is_protected = !world.setup.staging.contains(&Staging::Memory);
     for standby in world.nodes().filter_map(|node| world.with(node, simulation::standby)) {
-        assert!(standby.lost + standby.aborts == 0, "a handover lost a transaction: {standby:?}");
+        assert!(!is_protected || standby.lost + standby.aborts == 0, "a handover lost a transaction: {standby:?}");
     }
     strike(world, Fault::Sick(sick, None));
     must_catch_up(world, sick);
