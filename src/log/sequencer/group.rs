@@ -69,9 +69,9 @@ impl Sequencer {
         state.deadlines.insert((deadline_ms, ticket));
         let completions = self.completions.clone();
         let completer = Completer::new(Box::new(move |result| {
-            let fate = ProposalResult::of(result);
-            share.end(&fate);
-            completions.push(Completion { term, ticket, fate });
+            let result = ProposalResult::of(result);
+            share.end(&result);
+            completions.push(Completion { term, ticket, fate: result });
         }));
         state.group.bytes += proposal.bytes();
         state.group.proposals.push((proposal, completer));
