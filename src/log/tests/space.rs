@@ -115,6 +115,13 @@ impl Cluster {
         until_async("the node has caught up", async || self.node(at).log.status().applied >= goal).await;
     }
 
+    /// Cuts a node's disk once it has written all records. Those that wait in memory would take from `bytes`.
+    async fn leave_free_after_writes(&self, at: usize, bytes: u64) {
+        self.until_applied(at).await;
+        self.node(at).log.checkpoint().await.unwrap();
+        leave_free(&self.disks[at], bytes);
+    }
+
     fn free_bytes(&self, at: usize) -> u64 {
         self.disks[at].free_bytes(Path::new(DIR)).unwrap()
     }
@@ -158,7 +165,7 @@ async fn a_deletion_frees_the_segments_and_the_log_of_a_full_follower_that_a_dea
     cluster.agree(leader).await;
     cluster.kill((leader + 1) % 3);
     // It has the 1.5 MB twice, and needs both back.
-    leave_free(&cluster.disks[(leader + 2) % 3], MINIMUM - 2_200_000);
+    cluster.leave_free_after_writes((leader + 2) % 3, MINIMUM - 2_200_000).await;
     cluster.until_refused().await;
     let deleted = cluster.ask_leader(Request::DeleteRecords(vec![Trim { of: PARTITION, to: Offset(25) }])).await;
     assert_eq!(deleted, Response::Trimmed(vec![Ok(Offset(25))]));
@@ -171,8 +178,7 @@ async fn a_full_follower_falls_behind_small_batches_and_gets_the_deletion_behind
     let cluster = cluster_of(3, 78).await;
     cluster.fill(20, 20_000).await;
     let full = (cluster.leader().await + 1) % 3;
-    cluster.until_applied(full).await;
-    leave_free(&cluster.disks[full], HALF - 100_000);
+    cluster.leave_free_after_writes(full, HALF - 100_000).await;
     until_async("it is full", async || cluster.node(full).log.disk_status().free_bytes < Some(HALF)).await;
     cluster.fill(20, 20_000).await;
     assert_eq!(cluster.node(full).next_offset(), 20);
