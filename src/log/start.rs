@@ -14,7 +14,7 @@ use openraft::{Config, ServerState, SnapshotPolicy};
 
 use super::checkpoint::Checkpoints;
 use super::checkpoint::scheduler::{CheckpointScheduler, CheckpointTimes};
-use super::cleanup::{compaction, retention};
+use super::cleanup::{compaction, retention, space};
 use super::cluster::bootstrap::{self, Seeker};
 use super::cluster::identity::{self, Identity, Role};
 use super::cluster::leader_transfer::Transfer;
@@ -254,6 +254,7 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     let (raft_of_keeper, peers) = (raft.clone(), parts.peers.clone());
     let keeper = CheckpointScheduler { raft: raft_of_keeper, store: parts.store, checkpoints, segments, peers, times };
     spawn_boxed(keeper.run(parts.fatal));
+    spawn_boxed(space::run(parts.peers.clone()));
     spawn_boxed(giver.run(parts.sequencer.clone(), store));
     parts.peers.start(raft.clone());
     spawn_boxed(super::peers::standby::run(parts.peers.clone(), parts.sequencer));

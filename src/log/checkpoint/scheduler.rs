@@ -7,7 +7,6 @@ use openraft::async_runtime::WatchReceiver;
 
 use super::purge::{self, Needs};
 use super::{CheckpointError, Checkpoints};
-use crate::log::cleanup::space;
 use crate::log::fatal::Fatal;
 use crate::log::fitness::{Cause, Report};
 use crate::log::peers::Peers;
@@ -16,7 +15,6 @@ use crate::log::raft::types::{Completer, Proposal, TypeConfig};
 use crate::log::sequencer::Raft;
 use crate::log::sequencer::write::write_now;
 use crate::os::Instant;
-use crate::os::tasks::spawn_boxed;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 
@@ -64,7 +62,6 @@ pub struct CheckpointScheduler {
 impl CheckpointScheduler {
     /// Runs until a fatal error is reported.
     pub async fn run(self, fatal: Fatal) {
-        spawn_boxed(space::run(self.peers.clone()));
         let (mut bytes_then, mut then) = (0, Instant::now());
         let (mut purged, mut wrote_empty) = (Instant::now(), Instant::now());
         loop {
