@@ -92,6 +92,10 @@ impl Limits for Simulated {
         assert_eq!(last, Some(Err(Refusal::StorageError)), "the answer of full disks: {}", self.world.describe());
     }
 
+    fn serving_node(&mut self) -> usize {
+        self.leader()
+    }
+
     fn begin_timing(&mut self) {
         let batches = |world: &World| world.oracle.logs.values().map(Vec::len).sum::<usize>();
         let before = batches(&self.world);
@@ -128,4 +132,10 @@ fn a_deletion_empties_full_disks_of_different_sizes_on_three_nodes() {
 #[test]
 fn a_deletion_empties_full_disks_of_different_sizes_on_five_nodes() {
     walk(5, &[Step::Fill(true), Step::Fill(false)]);
+}
+
+#[test]
+fn the_preferred_rack_leads_after_a_restore_and_with_acls() {
+    let backup = Step::Backup(Some(86_400));
+    walk(3, &[backup, Step::Recover, Step::Acls(true), Step::Join, Step::Join, Step::Prefer(1)]);
 }

@@ -172,6 +172,7 @@ impl Cluster for Simulated {
             if keeps_log {
                 options.log_retained_bytes = 32 << 20;
             }
+            options.me.rack = Some(format!("r{node}"));
             options.seeds = seeds.iter().copied().map(address).collect();
             options.archive = simulation::archiving_with(store, settings.is_tiering, retention);
             options.feature_level_max =

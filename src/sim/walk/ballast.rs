@@ -21,6 +21,8 @@ pub trait Limits {
     fn limit_disks(&mut self, nodes: &[usize]);
     /// Writes ballast until it is refused for longer than a change of leaders takes.
     fn fill_disks(&mut self);
+    /// Returns the node that leads, as soon as there is one.
+    fn serving_node(&mut self) -> usize;
     /// Waits until the load writes, and begins to measure its pauses.
     fn begin_timing(&mut self);
     /// Returns the longest pause since then, in milliseconds.
@@ -28,14 +30,14 @@ pub trait Limits {
 }
 
 impl Walk<'_> {
-    fn with_limits(&mut self, work: impl FnOnce(&mut dyn Limits)) {
+    pub(super) fn with_limits(&mut self, work: impl FnOnce(&mut dyn Limits)) {
         if let Some(limits) = self.cluster.limits() {
             work(limits);
         }
     }
 
     /// Takes a step of the manual, and checks that writes go on during and after it.
-    fn timed(&mut self, what: &str, step: impl FnOnce(&mut Self)) {
+    pub(super) fn timed(&mut self, what: &str, step: impl FnOnce(&mut Self)) {
         self.with_limits(|limits| limits.begin_timing());
         step(self);
         self.cluster.wait(MISSED_MS);

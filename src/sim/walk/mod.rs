@@ -9,6 +9,7 @@ mod checks;
 mod link;
 mod model;
 mod play;
+mod preference;
 pub mod steps;
 
 use std::collections::BTreeMap;

@@ -73,7 +73,7 @@ pub fn play(cluster: &mut dyn Cluster, plan: &Plan) {
 }
 
 impl Walk<'_> {
-    fn take(&mut self, step: Step) {
+    pub fn take(&mut self, step: Step) {
         let members = self.members.clone();
         let member = |number: usize| members[number % members.len()];
         match step {
@@ -104,6 +104,7 @@ impl Walk<'_> {
                 self.end_lag();
                 self.cluster.lead(member(number));
             }
+            Step::Prefer(number) if members.len() > 2 => self.prefer(member(number), member(number + 1)),
             Step::Restart(number, is_clean) => self.restart(member(number), is_clean),
             Step::Lag(number) if members.len() > 2 && self.lagging.is_none() => {
                 self.lagging = Some(member(number));
@@ -132,7 +133,7 @@ impl Walk<'_> {
             }
             Step::Lose(part, number) => self.lose(part, number),
             Step::MoveStore { is_complete } => self.move_store(is_complete),
-            Step::Replace(_) | Step::ComeBack(_) => {}
+            Step::Replace(_) | Step::ComeBack(_) | Step::Prefer(_) => {}
             Step::Join | Step::Leave(_) | Step::Lag(_) | Step::Upgrade | Step::Undelete | Step::Acls(_) => {}
         }
     }

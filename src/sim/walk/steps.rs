@@ -66,7 +66,7 @@ const OF_STORAGE: [[(&str, &str); 2]; 7] = [
     [("segment.index.bytes=64", "segment.index.bytes="), ("message.max.bytes=2000", "message.max.bytes=")],
 ];
 
-/// One of this many walks grows to three nodes at its end, and takes a step with ballast.
+/// One of this many walks grows to three nodes at its end, and takes a step with ballast. Another one prefers a rack.
 const BALLAST_EVERY: u64 = 5;
 
 /// One operation.
@@ -90,6 +90,8 @@ pub enum Step {
     /// Fills all disks with ballast, and deletes it. The leader has the smallest disk, or else the largest.
     Fill(bool),
     Lead(usize),
+    /// Prefers a node's rack while handovers are off, and then turns them on.
+    Prefer(usize),
     /// Stops a node with SIGTERM, or kills it, and starts it again.
     Restart(usize, bool),
     /// Keeps a node down until a step needs it.
@@ -207,6 +209,8 @@ impl Plan {
             let step =
                 pick(rng, &[Step::Replace(number), Step::ComeBack(number), Step::Fill(number.is_multiple_of(2))]);
             steps.extend([Step::Join, Step::Join, step]);
+        } else if seed % BALLAST_EVERY == BALLAST_EVERY - 2 {
+            steps.extend([Step::Join, Step::Join, Step::Prefer(rng.index(60))]);
         }
         let kept = (0..steps.len()).map(|at| skipped >> at & 1 == 0);
         use LinkStep::{Copy, Delete, Pause, Promote};

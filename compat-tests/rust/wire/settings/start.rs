@@ -29,6 +29,16 @@ fn topic_and_transaction_defaults_set_by_redpanda_names_take_effect() {
 }
 
 #[test]
+fn a_node_starts_with_an_invalid_leader_preference_and_warns_that_it_is_skipped() {
+    let Some(broker) = Node::redpanda().flags("--set redpanda.default_leaders_preference=b").start_own() else {
+        return;
+    };
+    let log = broker.log();
+    let is_warning = |line: &str| line.contains("default_leaders_preference") && line.contains("the value is skipped");
+    assert!(log.lines().any(is_warning), "{log}");
+}
+
+#[test]
 fn an_unsupported_or_mistyped_retention_setting_fails_startup() {
     let dir = tempfile::tempdir().unwrap();
     for (settings, reason) in [
