@@ -10,21 +10,11 @@ import signal
 import threading
 import time
 
-from browser import Browser
 from confluent_kafka import Producer
 from harness import ROOT, Cluster, Node
-from playwright.sync_api import sync_playwright
-from pytest import approx, fixture, mark
+from pytest import approx, mark
 
 pytestmark = [mark.stage("page-activity", pictures=""), mark.full, mark.needs("chromium")]
-
-
-@fixture
-def page():
-    with sync_playwright() as playwright:
-        browser = Browser(playwright)
-        browser.watch_console()
-        yield browser
 
 
 @contextlib.contextmanager

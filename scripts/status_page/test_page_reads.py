@@ -7,22 +7,12 @@ import contextlib
 import json
 import os
 
-from browser import Browser
 from confluent_kafka import Consumer, TopicPartition
 from harness import ROOT, Cluster, Node, request
-from playwright.sync_api import sync_playwright
-from pytest import fixture, mark
+from pytest import mark
 from shop import produce
 
 pytestmark = [mark.stage("page-reads", pictures=""), mark.full, mark.needs("chromium")]
-
-
-@fixture
-def page():
-    with sync_playwright() as playwright:
-        browser = Browser(playwright)
-        browser.watch_console()
-        yield browser
 
 
 @contextlib.contextmanager
