@@ -47,6 +47,7 @@ class Site(Server):
                 self.case.callback(shutil.rmtree, node.directory, ignore_errors=True)
             super().__init__(cluster.bootstrap, [node.pid for node in cluster.start().nodes])
             cluster.transfer(cluster.nodes[0])
+            self.cluster = cluster
         else:
             super().__init__(*networked_kafka(network, nodes, KAFKA_SETTINGS))
         self.replicas = nodes if program else 3
