@@ -574,6 +574,12 @@ def raft():
                 ("{{instance}}", "katomic_aggregator_queue_depth{@node}"),
             ),
             graph(
+                "Sequencer's lock held",
+                "percentunit",
+                "The share of time in which the leader orders writes. At 100 % it takes no more requests a second.",
+                ("{{instance}}", "rate(katomic_sequencer_lock_held_microseconds_total{@node}[$__rate_interval]) / 1e6"),
+            ),
+            graph(
                 "Wait for the log, p99",
                 "s",
                 "From proposing a write to appending it. Above a few milliseconds the leader is the bottleneck.",

@@ -71,6 +71,16 @@ groups:
             The leader has the same cause as the one before it, so it stays: the load is too much for any one node.
             `katomic cluster status` names the cause. Give all nodes more CPU or faster disks, or set quotas for the heaviest
             producers, which the leader's status page lists under Writers.
+      - alert: KatomicLeaderNearCeiling
+        expr: rate(katomic_sequencer_lock_held_microseconds_total[5m]) / 1e6 > 0.7
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} holds the lock that orders all writes for {{ $value | humanizePercentage }} of the time"
+          description: >-
+            At 100 % the cluster takes no more requests a second, however many cores the leader has. Put more records into each
+            transaction or batch, give the nodes faster cores, or move some services to a second cluster.
       - alert: KatomicLeaderChanges
         # There is one leader, not one of each partition: it may also change every few minutes. An upgrade of all nodes stays below this.
         # As most nodes saw it: one that is new, or was away, hears of all earlier changes at once.

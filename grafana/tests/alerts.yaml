@@ -130,6 +130,17 @@ tests:
         eval_time: 90s
         exp_samples: [{labels: '{alertname="KatomicClusterOverloaded",severity="warning"}', value: 1}]
       - {expr: *firing, eval_time: 3m, exp_samples: []}
+  - name: a leader holds its lock for 80 % of the time, and another for 60 %
+    interval: 1m
+    input_series:
+      - {series: 'katomic_sequencer_lock_held_microseconds_total{job="katomic",instance="a"}', values: '0+48000000x15 720000000x5'}
+      - {series: 'katomic_sequencer_lock_held_microseconds_total{job="other",instance="b"}', values: '0+36000000x20'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples: [{labels: '{alertname="KatomicLeaderNearCeiling",severity="warning"}', value: 1}]
+      - {expr: *firing, eval_time: 18m, exp_samples: []}
   - name: an upgrade of three nodes is not an alarm; a leader every three minutes is
     interval: 1m
     input_series:

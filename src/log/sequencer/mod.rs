@@ -33,6 +33,7 @@ use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Term, TopicPartition};
 use in_flight::{Completion, Completions, InFlight, ProposalResult};
 use state_machine::StateMachine;
+use timed_mutex::TimedMutex;
 
 pub(super) mod aborts;
 mod admission;
@@ -53,6 +54,7 @@ mod replies;
 mod requests;
 mod standby;
 pub mod state_machine;
+mod timed_mutex;
 pub(super) mod write;
 
 use crate::log::raft::replica::Replica;
@@ -83,7 +85,7 @@ struct Running {
 /// The sequencer of a node.
 pub struct Sequencer {
     replica: Arc<Replica>,
-    state: Mutex<State>,
+    state: TimedMutex<State>,
     completions: Arc<Completions>,
     in_flight: Arc<InFlight>,
     running: OnceLock<Running>,
@@ -206,7 +208,7 @@ impl Sequencer {
             standbys: Standbys::new(lease.me()),
             fitness: Arc::default(),
             replica,
-            state: Mutex::new(state),
+            state: TimedMutex::new(state),
             completions: Arc::default(),
             in_flight: Arc::default(),
             running: OnceLock::new(),

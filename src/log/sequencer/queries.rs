@@ -76,13 +76,18 @@ impl Sequencer {
         Some(groups)
     }
 
+    /// Returns for how long the leader's mutex has been held since the start.
+    pub(in crate::log) fn lock_held(&self) -> std::time::Duration {
+        self.state.held()
+    }
+
     /// Reads the groups of one term page by page, and lets requests pass in between.
     fn groups(&self) -> Option<Vec<(ListedGroup, GroupCounts)>> {
         let (mut groups, mut first_term) = (Vec::<(ListedGroup, GroupCounts)>::new(), None);
         loop {
             let state = self.state.lock();
             let (term, page) = (state.term?, state.leader.groups.page_after(groups.last().map(|it| it.0.id.clone())));
-            parking_lot::MutexGuard::unlock_fair(state);
+            state.unlock_fair();
             if *first_term.get_or_insert(term) != term {
                 return None;
             }
