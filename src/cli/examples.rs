@@ -22,6 +22,8 @@ const EXAMPLES: &[&str] = &[
     "katomic txn list --open-for 60",
     "katomic txn describe shipping-1",
     "katomic bench --clients 10 --seconds 5",
+    "katomic bench --transactions --clients 100",
+    "katomic bench --transactions --clients 10 --vs redpanda:9092",
     "katomic check katomic-data",
     "katomic dump katomic-data/log/0000000000000001.wal",
     "katomic completions bash > katomic.bash",

@@ -123,17 +123,7 @@ pub(super) fn parse(matches: &ArgMatches) -> Result<Option<Login>, String> {
     {
         password.truncate(password.trim_end_matches(['\r', '\n']).len());
     }
-    for text in [&mut login.user, &mut login.password, &mut login.sasl_mechanism] {
-        text.take_if(|text| text.is_empty());
-    }
-    for path in [&mut login.tls_ca, &mut login.tls_cert, &mut login.tls_key] {
-        path.take_if(|path| path.as_os_str().is_empty());
-    }
-    if login.tls_key.is_some() && login.tls_cert.is_none() {
-        return Err("--tls-key needs --tls-cert".to_owned());
-    }
-    login.mechanism()?;
-    Ok(Some(login))
+    login.finished().map(Some)
 }
 
 /// Returns whether an address in the list has one of Kafka's protocols with TLS in front.
@@ -148,6 +138,33 @@ pub(super) fn get() -> &'static Login {
 }
 
 impl Login {
+    /// Drops empty values, and checks the rest.
+    fn finished(mut self) -> Result<Self, String> {
+        for text in [&mut self.user, &mut self.password, &mut self.sasl_mechanism] {
+            text.take_if(|text| text.is_empty());
+        }
+        for path in [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key] {
+            path.take_if(|path| path.as_os_str().is_empty());
+        }
+        if self.tls_key.is_some() && self.tls_cert.is_none() {
+            return Err("--tls-key needs --tls-cert".to_owned());
+        }
+        self.mechanism()?;
+        Ok(self)
+    }
+
+    /// Returns this login for the Kafka port at `addresses`, changed by `options` in the form of `-X`.
+    pub fn for_other_broker(&self, addresses: &str, options: &[String]) -> Result<Self, String> {
+        let mut login = self.clone();
+        if asks_for_tls(addresses) {
+            login.tls = Some(true);
+        }
+        for option in options {
+            login.apply(option, false).map_err(|error| error.replacen("-X", "--vs-option", 1))?;
+        }
+        login.finished()
+    }
+
     /// Applies one of rpk's options. As in rpk, `tls.…` is for the Kafka port and `admin.tls.…` for the admin port.
     fn apply(&mut self, option: &str, is_admin: bool) -> Result<(), String> {
         let (key, value) = option.split_once('=').ok_or("-X takes KEY=VALUE")?;

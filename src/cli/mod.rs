@@ -23,6 +23,7 @@ pub mod redpanda;
 mod rpk;
 mod security;
 pub mod serve;
+mod signals;
 pub mod top;
 pub mod topic;
 pub mod txn;
@@ -64,7 +65,7 @@ pub enum Command {
     Group(group::GroupArgs),
     /// Lists, describes and aborts transactions.
     Txn(txn::TxnArgs),
-    /// Measures write latency and throughput.
+    /// Measures the latency and throughput of writes or transactions, and compares two brokers.
     Bench(bench::BenchArgs),
     /// Reads the data directory of a stopped node and reports what is missing or damaged. Writes nothing.
     Check(offline::CheckArgs),

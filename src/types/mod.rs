@@ -33,3 +33,6 @@ pub use keys::{BatchKeys, Key, SentKeys};
 pub use record_batch::RecordBatch;
 pub use refusal::Refusal;
 pub use segment_facts::{PartitionFacts, SegmentFacts};
+
+/// The software name that `katomic bench --transactions` sends in ApiVersions.
+pub(crate) const BENCH_SOFTWARE: &str = "katomic-bench";

@@ -1,6 +1,7 @@
 //! The command line: `katomic topic`, `group`, `txn` and `bench` against a running node, and `check` and `dump` on the
 //! data of a stopped one.
 
+mod bench;
 mod decoding;
 mod output;
 mod piping;

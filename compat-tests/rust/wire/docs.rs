@@ -50,7 +50,7 @@ const BEFORE: &[(&str, &str)] =
 const ENDLESS: &[&str] = &["katomic topic consume orders --follow", "katomic top"];
 
 /// Parts of commands that would take too long, and their replacements.
-const TYPED_AS: &[(&str, &str)] = &[("bench --clients 10", "bench --clients 10 --seconds 1")];
+const TYPED_AS: &[(&str, &str)] = &[("--clients 10", "--clients 10 --seconds 1")];
 
 struct Line {
     page: PathBuf,

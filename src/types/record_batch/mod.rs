@@ -36,7 +36,7 @@ const PRODUCER_ID_AT: usize = 43;
 const COUNT_AT: usize = 57;
 const CODEC_MASK: i16 = 0x07;
 const LOG_APPEND_TIME_BIT: i16 = 0x08;
-const TRANSACTIONAL_BIT: i16 = 0x10;
+pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
 const CONTROL_BIT: i16 = 0x20;
 
 /// What is wrong with bytes that should be one record batch.

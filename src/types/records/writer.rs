@@ -8,7 +8,7 @@ use super::Walk;
 use crate::types::RecordBatch;
 use crate::types::checksum::crc32c;
 use crate::types::codec::{self, CodecChoice};
-use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
+use crate::types::record_batch::{HEADER_BYTES, LENGTH_PREFIX_BYTES, TRANSACTIONAL_BIT};
 use crate::types::varint::{put_signed, put_sized, signed_len, take_signed};
 
 /// The encoding of an empty list of headers.
@@ -62,12 +62,13 @@ pub(crate) struct Origin {
     /// The timestamp of the first record.
     pub timestamp: i64,
     pub codec: i16,
+    pub is_transactional: bool,
 }
 
 impl Origin {
     /// Returns the fields of an uncompressed batch that a producer without idempotence writes at that time.
     pub fn anonymous(timestamp: i64) -> Self {
-        Self { producer_id: -1, producer_epoch: -1, sequence: -1, timestamp, codec: 0 }
+        Self { producer_id: -1, producer_epoch: -1, sequence: -1, timestamp, codec: 0, is_transactional: false }
     }
 }
 
@@ -133,7 +134,7 @@ impl Builder {
         header.put_i32(-1);
         header.put_i8(2);
         header.put_u32(0);
-        header.put_i16(origin.codec);
+        header.put_i16(if origin.is_transactional { origin.codec | TRANSACTIONAL_BIT } else { origin.codec });
         header.put_i32(count - 1);
         header.put_i64(origin.timestamp);
         header.put_i64(origin.timestamp.saturating_add(latest_after_ms));

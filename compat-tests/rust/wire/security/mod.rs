@@ -4,6 +4,7 @@
 //! These tests start their own nodes, also if `BOOTSTRAP` is set.
 
 mod atomic;
+mod bench;
 mod http_proxy;
 mod link;
 mod logins;

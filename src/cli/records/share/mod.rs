@@ -5,19 +5,17 @@
 
 mod member;
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::share_fetch_response::PartitionData;
-use tokio::runtime::{Builder, Runtime};
-use tokio::signal::unix::{SignalKind, signal};
 
 use super::format::print;
 use super::printer::Printer;
 use crate::cli::client::{Client, LEADER_WITHIN, RETRY_AFTER};
 use crate::cli::group::share::queues;
 use crate::cli::output::{counted, distinct, warn};
+use crate::cli::signals;
 use crate::types::offset_map::Offsets;
 use crate::types::records::aborted::AbortedFilter;
 use crate::types::records::reader::{RECORD_BYTES_MAX, read_from};
@@ -31,12 +29,11 @@ const WITHHELD_FOR: Duration = Duration::from_secs(5);
 /// How long the command may take to leave the group after a signal.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 
-static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
-
 pub(super) fn consume(wanted: &Wanted<'_>, printer: &mut Printer<'_, '_>) -> Result<(), String> {
     let mut client = Client::leader(wanted.at)?;
     check_group(&mut client, wanted)?;
-    let _signals = watch_signals().map_err(|error| format!("signals cannot be handled: {error}"))?;
+    // A member that did not leave would block resets of its group until its session timeout.
+    let _signals = signals::watch(LEAVE_WITHIN)?;
     let mut member = Member::new(client, wanted);
     let result = work(&mut member, printer);
     member.leave();
@@ -60,25 +57,9 @@ fn check_group(client: &mut Client, Wanted { group, topics, partitions, .. }: &W
     Ok(())
 }
 
-/// A member that did not leave would block resets of its group until its session timeout.
-fn watch_signals() -> std::io::Result<Runtime> {
-    let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let _inside = runtime.enter();
-        let mut signals = signal(kind)?;
-        runtime.spawn(async move {
-            signals.recv().await;
-            IS_INTERRUPTED.store(true, Ordering::Relaxed);
-            tokio::time::sleep(LEAVE_WITHIN).await;
-            std::process::exit(128 + kind.as_raw_value());
-        });
-    }
-    Ok(runtime)
-}
-
 fn work(member: &mut Member<'_>, printer: &mut Printer<'_, '_>) -> Result<(), String> {
     let (mut failing_since, mut idle_since) = (None::<Instant>, Instant::now());
-    while printer.wants_more() && !IS_INTERRUPTED.load(Ordering::Relaxed) {
+    while printer.wants_more() && !signals::is_interrupted() {
         let before = printer.count;
         let is_over = round(member, printer).and_then(|()| {
             Ok(printer.count == before
