@@ -74,8 +74,7 @@ def limit_cpu(case, node):
     (group / "cgroup.procs").write_text(str(node.pid))
 
 
-def keep_busy(producers, seconds):
-    end = time.monotonic() + seconds
+def keep_busy(producers, end):
     while time.monotonic() < end:
         for producer in producers:
             producer.poll(0)
@@ -90,6 +89,8 @@ def test_an_overloaded_cluster_hands_over_at_most_twice(case, size):
     cluster = Cluster(case, 3).start()
     cluster.cli("topic", "create", "events", "--partitions", 6)
     first_term = cluster.leader().metric("katomic_raft_term")
+    # The third handover is due half an hour after the first, so the minutes must not drift.
+    began = time.monotonic()
     for node in cluster.nodes:
         limit_cpu(case, node)
     errors = []
@@ -98,7 +99,7 @@ def test_an_overloaded_cluster_hands_over_at_most_twice(case, size):
     producers = [Producer(settings) for _ in range(PRODUCERS)]
     overloaded = 0
     for minute in range(1, size.minutes + 1):
-        keep_busy(producers, 60)
+        keep_busy(producers, began + 60 * minute)
         handovers = sum(node.metric(HANDOVERS) for node in cluster.nodes)
         elections = max(node.metric("katomic_raft_term") for node in cluster.nodes) - first_term
         unfit = [node.id for node in cluster.nodes if node.metric(r"katomic_node_unfit\S+")]
