@@ -218,14 +218,20 @@ async fn a_slow_learner_does_not_block_log_purging() {
     let leader = cluster.leader().await;
     cluster.node(leader).create_topic().await;
     // So many that it does not vote before it has them.
-    for _ in 0..90 {
-        let node = cluster.node(leader);
+    let mut acknowledged = 0;
+    while acknowledged < 9_000 {
+        // A stall of the machine can change the leader meanwhile.
+        let node = cluster.node(cluster.leader().await);
         let written: Vec<_> = (0..100).map(|_| node.log.submit(caller(), produce(b"small"))).collect();
         for answer in written {
-            acked(answer.await.ok());
+            if let Some(response) = answer.await.ok().filter(|response| !response.claims_nothing()) {
+                acked(Some(response));
+                acknowledged += 1;
+            }
         }
     }
     cluster.join().await;
+    let leader = cluster.leader().await;
     cluster.node(leader).log.add_node(Some(4), &cluster.addresses[3].clone()).await.unwrap();
     let reads = |cluster: &Cluster| cluster.node(3).log.status().applied > Some(LogIndex(100));
     cluster.until("it is given the log", reads).await;

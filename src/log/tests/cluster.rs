@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::*;
+use crate::log::fitness::HandoverSettings;
 
 const NODES: u64 = 3;
 
@@ -50,11 +51,15 @@ impl Cluster {
         cluster
     }
 
-    /// Opens a node on its present disk.
+    /// Opens a node on its present disk. Handovers are off, because a busy machine would make a loaded leader unfit.
     pub(super) fn open(&self, at: usize, listener: Option<TcpListener>) -> tokio::task::JoinHandle<TestNode> {
         let (disk, options) = (self.disks[at].clone(), node_options(at as u64 + 1, &self.addresses, listener));
         let opener = self.opener.clone();
-        tokio::task::spawn_blocking(move || opener(&disk, options))
+        tokio::task::spawn_blocking(move || {
+            let node = opener(&disk, options);
+            node.log.change_handover_settings(HandoverSettings { is_enabled: false, ..HandoverSettings::default() });
+            node
+        })
     }
 
     /// The node that serves, as soon as there is one.
