@@ -139,7 +139,7 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - expr: *firing
         eval_time: 12m
-        exp_samples: [{labels: '{alertname="KatomicLeaderNearCeiling",severity="warning"}', value: 1}]
+        exp_samples: [{labels: '{alertname="KatomicLeaderNearCeiling",instance="a",severity="warning"}', value: 1}]
       - {expr: *firing, eval_time: 18m, exp_samples: []}
   - name: an upgrade of three nodes is not an alarm; a leader every three minutes is
     interval: 1m
