@@ -4,7 +4,7 @@ COMPAT=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 ROOT=$(cd "$COMPAT/.." && pwd)
 # Everything that is built or installed goes here, never into the tree.
 COMPAT_CACHE=${COMPAT_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-compat}
-export PYTHONPATH=$ROOT/scripts/lib
+export PYTHONPATH=$COMPAT
 
 die() { echo "$(basename "$0"): $*" >&2; exit 1; }
 

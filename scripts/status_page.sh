@@ -18,7 +18,7 @@ while [ $# -gt 0 ]; do
   shift 2
 done
 need chromium "apt-get install chromium"
-python=$(venv_of "$ROOT/scripts/status_page")
+python=$(venv_of "$ROOT/compat-tests/operations/status_page")
 KATOMIC_BIN=$(katomic_bin)
 export KATOMIC_BIN
 own_cluster page "the nodes' data and output, the screenshots"
@@ -27,7 +27,7 @@ bootstrap=$("$cluster" --dir "$dir" up --no-namespaces --no-disks --no-clock \
   --set katomic.page.records=false --set katomic.checkpoint.interval.ms=3600000)
 admins=$(for n in 1 2 3; do (. "$dir/node-$n/ports" && echo "$HOST:$ADMIN"); done)
 
-"$python" -B "$ROOT/scripts/status_page/check.py" "$dir" "${pictures:=$dir}" "$bootstrap" $admins ||
+"$python" -B "$ROOT/compat-tests/operations/status_page/check.py" "$dir" "${pictures:=$dir}" "$bootstrap" $admins ||
   { echo "status page: FAIL"; exit 1; }
 [ -z "$picture" ] || cp "$pictures/overview.png" "$picture"
 echo "status page: PASS"

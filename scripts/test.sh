@@ -3,5 +3,5 @@
 # usage: scripts/test.sh [--extended | --full | --only STAGE... | --list] [--short] [--size NAME=VALUE]...
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"
-python=$(venv_of "$ROOT/scripts/test")
+python=$(venv_of "$COMPAT/harness")
 PYTHONDONTWRITEBYTECODE=1 exec "$python" -u -m harness "$@"

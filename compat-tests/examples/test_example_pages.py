@@ -44,7 +44,7 @@ def test_every_worker_in_the_manual_is_an_excerpt_of_a_linked_example():
 @mark.stage("examples")
 @mark.gate
 def test_the_python_examples_ask_for_the_tested_packages():
-    tested = re.sub(r"\[.*\]", "", (ROOT / "scripts/test/requirements.txt").read_text()).split()
+    tested = re.sub(r"\[.*\]", "", (ROOT / "compat-tests/harness/requirements.txt").read_text()).split()
     wanted = re.findall(r"^\w.*", (EXAMPLES / "python/requirements.txt").read_text(), re.MULTILINE)
     assert wanted and set(wanted) <= set(tested)
 

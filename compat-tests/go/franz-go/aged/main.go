@@ -1,4 +1,5 @@
-// Leaves the state that months of clients would, as fast as a cluster takes it. scripts/second_year runs it.
+// Leaves the state that months of clients would, as fast as a cluster takes it.
+// compat-tests/operations/second_year runs it.
 //
 //	aged LEADER KIND FIRST COUNT    makes the items FIRST to FIRST+COUNT-1 of a kind
 //	aged LEADER commits 0 COUNT     prints the median time of COUNT small transactions, in ms

@@ -1,4 +1,5 @@
-//! What Redpanda's Helm chart, Testcontainers and entry scripts ask of a node. `docker/setups/run.sh` runs them whole.
+//! What Redpanda's Helm chart, Testcontainers and entry scripts ask of a node.
+//! `compat-tests/deploy/setups/run.sh` runs them whole.
 
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -1,5 +1,5 @@
 //! The binary under the name `rpk`: the flags, output and exit codes that scripts for Redpanda depend on.
-//! `docker/setups/run.sh` runs whole set-ups.
+//! `compat-tests/deploy/setups/run.sh` runs whole set-ups.
 
 mod lag;
 mod operations;

@@ -79,8 +79,8 @@ impl CommitRing {
         }
     }
 
-    /// Precedes the apply of a command. `scripts/instructions/test_instructions.py` finds this method and the next by
-    /// name, and takes them for all the work of the ring.
+    /// Precedes the apply of a command. `scripts/bench/instructions/test_instructions.py` finds this method and the
+    /// next by name, and takes them for all the work of the ring.
     #[inline(never)]
     pub fn before_apply(&self, machine: &Machine, command: &Command) {
         if let Some(ring) = &mut *self.0.lock() {

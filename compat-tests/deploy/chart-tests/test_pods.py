@@ -4,7 +4,7 @@ import os
 import sys
 
 from control_plane import HELMS, KUBERNETES, operator_module
-from harness import ROOT, shell, store
+from harness import COMPAT, shell, store
 from harness.plugin import OLD
 from harness.tools import conda
 from pytest import mark, param
@@ -25,8 +25,8 @@ def play(case, scenario, *arguments):
         conda(*packages)
     operator_module()
     store.program()
-    words = sys.executable, "-u", ROOT / "docker/chart-tests/scenarios.py", scenario, case.binary, *arguments
-    path = f"{os.environ['PYTHONPATH']}:{ROOT}/docker/setups"
+    words = sys.executable, "-u", COMPAT / "deploy/chart-tests/scenarios.py", scenario, case.binary, *arguments
+    path = f"{os.environ['PYTHONPATH']}:{COMPAT}/deploy/setups"
     shell(f"exec {ISOLATED}", f"--wd={case.home}", *words, PYTHONPATH=path, GOPROXY="off", no_proxy="*", NO_PROXY="*")
 
 

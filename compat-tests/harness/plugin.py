@@ -1,4 +1,4 @@
-"""The fixtures of the checks. scripts/test/pytest.ini explains the markers."""
+"""The fixtures of the checks. compat-tests/harness/pytest.ini explains the markers."""
 
 import os
 import shutil

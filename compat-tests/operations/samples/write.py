@@ -1,8 +1,8 @@
 """Has a released build write the samples that src/log/tests/samples.rs opens.
 
-    python scripts/samples/write.py PROGRAM src/log/tests/samples/RELEASE
+    python compat-tests/operations/samples/write.py PROGRAM src/log/tests/samples/RELEASE
 
-Needs confluent-kafka, and scripts/lib on PYTHONPATH. Samples of a release are written once and never changed.
+Needs confluent-kafka, and compat-tests on PYTHONPATH. Samples of a release are written once and never changed.
 The loopback ports are fixed, because membership entries store them.
 """
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from .waiting import Failure
 
-ROOT = Path(__file__).resolve().parents[3]
+ROOT = Path(__file__).resolve().parents[2]
 COMPAT = ROOT / "compat-tests"
 
 

@@ -1,6 +1,6 @@
 """Has a released build write samples of what feature level 1 stores. See write.py, and the README of the samples.
 
-    python scripts/samples/level_1.py PROGRAM src/log/tests/samples/RELEASE
+    python compat-tests/operations/samples/level_1.py PROGRAM src/log/tests/samples/RELEASE
 """
 
 import json

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from containers import Container, Runtime, Spec, until
+from harness import ROOT
 
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 # A range for documentation. Nothing leaves the namespace.
@@ -29,7 +30,7 @@ def run(*command: object) -> None:
 
 def instruction(name: str) -> str:
     """Returns the argument of an instruction in the Dockerfile's stage for this image."""
-    stage = (Path(__file__).parent.parent / "Dockerfile").read_text().split(" AS redpanda\n")[1].split("\nFROM ")[0]
+    stage = (ROOT / "docker/Dockerfile").read_text().split(" AS redpanda\n")[1].split("\nFROM ")[0]
     return next(line.removeprefix(f"{name} ") for line in stage.splitlines() if line.startswith(f"{name} "))
 
 

@@ -80,7 +80,7 @@ def main() -> int:
     resumes = options.extended or options.full
     state = f"{run('bash', '-c', TREE, cwd=ROOT)} {options} {os.getenv('CRASH_SEED')} {os.getenv('UPGRADE_FROM')}"
     stages = Stages(TARGET / "test" / (f"{zlib.crc32(state.encode()):08x}" if resumes else f"run-{os.getpid()}"))
-    common = [f"-c{ROOT}/scripts/test/pytest.ini", f"--rootdir={options.root}", f"--builds={stages.records}"]
+    common = [f"-c{ROOT}/compat-tests/harness/pytest.ini", f"--rootdir={options.root}", f"--builds={stages.records}"]
     common += [f"--size={it}" for it in options.size] + [f"--{it}" for it in ("short", "keep") if vars(options)[it]]
     if options.only and os.getenv("KATOMIC_BIN"):
         common.append(f"--binary={os.path.abspath(os.environ['KATOMIC_BIN'])}")

@@ -59,7 +59,7 @@ class Runtime(ABC):
 
 
 class Docker(Runtime):
-    """The engine of ../engine.sh, which runs one set-up at a time."""
+    """The engine of docker/engine.sh, which runs one set-up at a time."""
 
     def __init__(self, work: Path) -> None:
         super().__init__("katomic:redpanda", work)

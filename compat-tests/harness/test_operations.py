@@ -15,7 +15,7 @@ SOAK, JOIN = "scripts/soak.sh --seconds {seconds} --kill-every {every}", "script
 SMALL_JOIN = "--gib 1 --seconds 3 --rate 5000 -- --set log.segment.bytes=8388608"
 SETUPS = mark.needs("root", "ip", "openssl", "go", "java", "node")
 LINES = [
-    stage("setups", "docker/setups/run.sh", marks=[mark.extended, SETUPS]),
+    stage("setups", "compat-tests/deploy/setups/run.sh", marks=[mark.extended, SETUPS]),
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
     stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),
@@ -46,7 +46,9 @@ def test_script(line, binary, size):
 @mark.full
 @mark.build
 @mark.needs("docker", "debootstrap", "kcat", *SETUPS.args)
-@mark.parametrize("line", ["docker/test.sh", "docker/setups/run.sh --engine {setups}"], ids=["images", "setups"])
+@mark.parametrize(
+    "line", ["docker/test.sh", "compat-tests/deploy/setups/run.sh --engine {setups}"], ids=["images", "setups"]
+)
 def test_in_a_docker_engine(line, size):
     """It runs among the builds, because it links the static binary unless KATOMIC_STATIC names one."""
     shell(line.format(**vars(size)), STATIC_PROFILE=size.profile)

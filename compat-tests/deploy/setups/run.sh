@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Runs set-ups that were written for Redpanda on Katomic's image for them, and commits a transaction in each.
-# usage: docker/setups/run.sh [SETUP...]             as processes in namespaces; KATOMIC_BIN=path does not build
-#        docker/setups/run.sh --engine [SETUP...]    in the engine of ../engine.sh; KATOMIC_STATIC=path does not build
+# usage: compat-tests/deploy/setups/run.sh [SETUP...]
+#            as processes in namespaces; KATOMIC_BIN=path does not build
+#        compat-tests/deploy/setups/run.sh --engine [SETUP...]
+#            in the engine of docker/engine.sh; KATOMIC_STATIC=path does not build
 #
 # Both need root. The modules of Testcontainers need Go, Java with Maven, and Node.js.
 # The last line is `setups: N passed, N failed (...)`.
 set -euo pipefail
-. "$(dirname "$0")/../../compat-tests/lib.sh"
+. "$(dirname "$0")/../../lib.sh"
 [[ ${1:-} != -* || $1 = --engine ]] || { sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2; exit 2; }
-here=$ROOT/docker/setups
+here=$COMPAT/deploy/setups
 
 [ "$(id -u)" = 0 ] || die "the set-ups need root"
 need openssl "apt-get install openssl"

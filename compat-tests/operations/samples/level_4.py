@@ -1,6 +1,6 @@
 """Has a released build write samples of what feature level 4 stores. See write.py, and the README of the samples.
 
-    python scripts/samples/level_4.py PROGRAM src/log/tests/samples/RELEASE
+    python compat-tests/operations/samples/level_4.py PROGRAM src/log/tests/samples/RELEASE
 
 Also needs kafka-python and libfaketime. It takes some minutes, because the leader evicts only once a minute.
 """

@@ -8,7 +8,7 @@ from commands import verified_batches
 from harness import Case, Failure, Node, run, until
 from harness.store import Store
 
-PAGE = Path(__file__).parents[2] / "docs/backup.md"
+PAGE = Path(__file__).parents[3] / "docs/backup.md"
 
 
 def commands(store: Store, heading: str) -> list[list[str]]:

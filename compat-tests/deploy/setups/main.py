@@ -48,7 +48,7 @@ def run_apart(name: str, directory: Path, in_engine: bool) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="run.sh", description=__doc__)
     parser.add_argument("--dir", type=Path, required=True, help="a scratch directory with the files in image/")
-    parser.add_argument("--engine", action="store_true", help="use the engine of ../engine.sh")
+    parser.add_argument("--engine", action="store_true", help="use the engine of docker/engine.sh")
     parser.add_argument("--install", action="store_true", help="only build the set-ups' programs")
     parser.add_argument("--here", action="store_true", help="run one set-up in this process")
     parser.add_argument("names", nargs="*", metavar="SETUP")

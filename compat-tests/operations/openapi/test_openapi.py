@@ -7,7 +7,8 @@ from pytest import mark
 @mark.stage("openapi", examples=(300, 5), seed=1)
 @mark.extended
 def test_the_responses_match_the_file(case, size):
-    program, node = tools.python(ROOT / "scripts/openapi").with_name("schemathesis"), Node(case, [HTTP]).start()
+    program = tools.python(ROOT / "compat-tests/operations/openapi").with_name("schemathesis")
+    node = Node(case, [HTTP]).start()
     case.wait("the listener", lambda: page(node.http, "/status/ready") is not None)
     node.cli("topic", "create", "orders", "--partitions", 3)
     node.cli("group", "config", "shop", "katomic.share.acks=atomic")
