@@ -1,10 +1,13 @@
 //! A small Kafka client with one blocking connection, for the command line and the link.
 //!
-//! Begin reading at `Client::connect_with`, and then `Client::request`.
+//! Begin reading at `Client::connect_with`, and then `Client::ask`.
 
+mod error;
 mod responses;
 mod secure;
 mod share;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -24,7 +27,7 @@ use crate::config::address::Address;
 use crate::config::security::client::Credentials;
 use crate::types::settings::BATCH_BYTES_MAX;
 use crate::types::trees::CollectTree;
-use secure::REFUSED;
+pub(crate) use error::{Error, ErrorKind};
 
 /// The default Kafka port.
 const PORT: u16 = 9092;
@@ -36,9 +39,6 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 const CHECKED_BYTES_MAX: usize = 32 << 20;
 /// A response that arrives more slowly than this counts as lost.
 const BYTES_PER_SECOND_MIN: usize = 16 << 10;
-
-/// Ends the error for a broker whose responses cannot be checked.
-pub(crate) const TOO_OLD: &str = "which is too old";
 
 /// How a client connects.
 #[derive(Clone, Debug)]
@@ -87,9 +87,10 @@ pub fn refusal(code: i16, message: Option<&str>) -> Option<String> {
 /// Turns a Kafka error code into a `Result`.
 ///
 /// # Errors
-/// The text from [`refusal`], unless the code is 0.
-pub fn check(code: i16, message: Option<&str>) -> Result<(), String> {
-    refusal(code, message).map_or(Ok(()), Err)
+/// Unless the code is 0. The message is that of [`refusal`].
+pub(crate) fn check(code: i16, message: Option<&str>) -> Result<(), Error> {
+    let Some((error, text)) = ResponseError::try_from_code(code).zip(refusal(code, message)) else { return Ok(()) };
+    Err(Error::new(Error::from(error).kind(), text))
 }
 
 impl Client {
@@ -97,12 +98,12 @@ impl Client {
     ///
     /// # Errors
     /// If none responds. The message is about the last one.
-    pub(crate) fn connect_with(bootstrap: &str, options: &Arc<Options>) -> Result<Self, String> {
-        let mut last = format!("address {REFUSED}: none was given");
+    pub(crate) fn connect_with(bootstrap: &str, options: &Arc<Options>) -> Result<Self, Error> {
+        let mut last = Error::refused("address", "none was given");
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
             match Self::open(address, options) {
                 Ok(client) => return Ok(client),
-                Err(error) => last = format!("the broker at {address}: {error}"),
+                Err(error) => last = error.within(format!("the broker at {address}")),
             }
         }
         Err(last)
@@ -118,27 +119,25 @@ impl Client {
         self.served.contains_key(&(key as i16))
     }
 
-    fn open(address: &str, options: &Arc<Options>) -> Result<Self, String> {
+    fn open(address: &str, options: &Arc<Options>) -> Result<Self, Error> {
         let address = &Address::parse_or(address, Some(PORT))
-            .map_err(|expected| format!("address {REFUSED}: expected {expected}"))?
+            .map_err(|expected| Error::refused("address", format!("expected {expected}")))?
             .to_string();
         let mut last = io::Error::new(io::ErrorKind::NotFound, "no such address");
-        let targets = address.to_socket_addrs().map_err(|error| error.to_string())?;
+        let targets = address.to_socket_addrs()?;
         for target in targets {
             match TcpStream::connect_timeout(&target, CONNECT_WITHIN) {
                 Ok(stream) => return Self::greet(stream, address, options.clone()),
                 Err(error) => last = error,
             }
         }
-        Err(last.to_string())
+        Err(last.into())
     }
 
-    fn greet(stream: TcpStream, address: &str, options: Arc<Options>) -> Result<Self, String> {
-        stream
-            .set_nodelay(true)
-            .and_then(|()| stream.set_read_timeout(Some(options.timeout)))
-            .and_then(|()| stream.set_write_timeout(Some(options.timeout)))
-            .map_err(|e| e.to_string())?;
+    fn greet(stream: TcpStream, address: &str, options: Arc<Options>) -> Result<Self, Error> {
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(options.timeout))?;
+        stream.set_write_timeout(Some(options.timeout))?;
         let stream = secure::wrap(stream, address, options.credentials.tls.as_ref())?;
         // Version 3 has arrays in tagged fields, which the check does not enter.
         let (request, version) = match options.checks_responses {
@@ -150,7 +149,7 @@ impl Client {
         };
         let (address, served) = (address.to_owned(), [(ApiKey::ApiVersions as i16, (0, 3))].into());
         let mut client = Self { options, stream, renew_at: None, address, served, next: 0, answered: 0 };
-        let response = client.request(&request, version)?;
+        let response = client.ask(&request, version)?;
         check(response.error_code, None)?;
         client.served =
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect_tree();
@@ -158,7 +157,7 @@ impl Client {
         Ok(client)
     }
 
-    fn renew_login(&mut self) -> Result<(), String> {
+    fn renew_login(&mut self) -> Result<(), Error> {
         self.renew_at = None;
         let lasts_ms = u64::try_from(self.log_in()?).ok().filter(|ms| *ms > 0);
         self.renew_at = lasts_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms / 2)));
@@ -168,21 +167,21 @@ impl Client {
     /// Fetches the metadata of all topics for `None`, or else of the listed ones.
     ///
     /// # Errors
-    /// As [`Client::request`].
-    pub fn metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, String> {
+    /// As [`Client::ask`].
+    pub(crate) fn ask_metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, Error> {
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|topics| topics.into_iter().map(named).collect());
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.request(&request, 12)
+        self.ask(&request, 12)
     }
 
     /// Sends a request in the highest version up to `newest` that the broker supports, and waits for the response.
     ///
     /// # Errors
     /// If the broker does not support the API, closes the connection, or sends a malformed response.
-    pub fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
-        let sent = self.send(request, newest)?;
-        self.receive::<R>(sent)
+    pub(crate) fn ask<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, Error> {
+        let sent = self.send_request(request, newest)?;
+        self.receive_response::<R>(sent)
     }
 
     /// Returns whether the login is due to be renewed, which happens once all responses have been read.
@@ -190,11 +189,11 @@ impl Client {
         self.renew_at.is_some_and(|at| Instant::now() >= at)
     }
 
-    /// Sends a request like [`Client::request`], but does not wait. Responses must be received in the same order.
+    /// Sends a request like [`Client::ask`], but does not wait. Responses must be received in the same order.
     ///
     /// # Errors
     /// If the broker does not support the API, or has closed the connection.
-    pub fn send<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, String> {
+    pub(crate) fn send_request<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, Error> {
         if self.is_login_ending() && self.answered == self.next {
             // The broker closes an idle connection when its login ends, so the old one may be gone.
             *self = Self::open(&self.address, &self.options)?;
@@ -209,21 +208,22 @@ impl Client {
         request: &R,
         newest: i16,
         edit: impl FnOnce(&mut BytesMut, usize),
-    ) -> Result<Sent, String> {
+    ) -> Result<Sent, Error> {
         let name = api_name(R::KEY);
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
         if version < least {
-            return Err(format!("{} serves {name} from version {least} on only", self.address));
+            return Err(format!("{} serves {name} from version {least} on only", self.address).into());
         }
         if self.options.checks_responses && responses::schema(R::KEY, version).is_none() {
-            return Err(format!("{} serves {name} only up to version {most}, {TOO_OLD}", self.address));
+            let message = format!("{} serves {name} only up to version {most}, which is too old", self.address);
+            return Err(Error::new(ErrorKind::TooOld, message));
         }
         let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name), edit);
         let frame = frame.map_err(|error| format!("{name}: {error}"))?;
         self.next = self.next.wrapping_add(1);
         let written = self.stream.write_all(&frame).and_then(|()| self.stream.flush());
-        written.map_err(|error| format!("{name}: {}: {error}", self.address))?;
+        written.map_err(|error| Error::from(error).within(&self.address).within(name))?;
         Ok(Sent { id: self.next, version })
     }
 
@@ -231,19 +231,19 @@ impl Client {
     ///
     /// # Errors
     /// If the broker closes the connection, or sends a malformed response.
-    pub fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response, String> {
+    pub(crate) fn receive_response<R: Request>(&mut self, sent: Sent) -> Result<R::Response, Error> {
         let mut body = self.receive_body::<R>(sent)?;
         R::Response::decode(&mut body, sent.version).map_err(|error| unreadable(R::KEY, error))
     }
 
-    fn receive_body<R: Request>(&mut self, sent: Sent) -> Result<Bytes, String> {
+    fn receive_body<R: Request>(&mut self, sent: Sent) -> Result<Bytes, Error> {
         let name = api_name(R::KEY);
         let bytes_max = match self.options.checks_responses {
             true if R::KEY == ApiKey::Fetch as i16 => CHECKED_BYTES_MAX + BATCH_BYTES_MAX,
             true => CHECKED_BYTES_MAX,
             false => RESPONSE_BYTES_MAX,
         };
-        let mut response = self.read_frame(bytes_max).map_err(|error| format!("{name}: {}: {error}", self.address))?;
+        let mut response = self.read_frame(bytes_max).map_err(|error| error.within(&self.address).within(&name))?;
         let header_version = R::Response::header_version(sent.version);
         if let Some(schema) = responses::schema(R::KEY, sent.version).filter(|_| self.options.checks_responses) {
             let checked = schema.check_response(sent.version, header_version, &response);
@@ -252,12 +252,13 @@ impl Client {
         let header = ResponseHeader::decode(&mut response, header_version);
         self.answered = header.map_err(|error| unreadable(R::KEY, error))?.correlation_id;
         if self.answered != sent.id {
-            return Err(format!("{name}: {}: an answer to request {}, not {}", self.address, self.answered, sent.id));
+            let why = format!("an answer to request {}, not {}", self.answered, sent.id);
+            return Err(Error::from(why).within(&self.address).within(name));
         }
         Ok(response)
     }
 
-    fn read_frame(&mut self, bytes_max: usize) -> io::Result<Bytes> {
+    fn read_frame(&mut self, bytes_max: usize) -> Result<Bytes, Error> {
         let (mut size, (for_tls, for_security)) = ([0; 4], self.options.advice);
         self.fill(&mut size).map_err(|error| match error.kind() {
             // A listener with TLS or SASL closes the connection at one of the first two requests.
@@ -271,16 +272,16 @@ impl Client {
         })?;
         let length = u32::from_be_bytes(size) as usize;
         let wrong_port = |speaks: &str| {
-            Err(io::Error::other(format!("address {REFUSED}: this port {speaks}; the Kafka port is {PORT} by default")))
+            Err(Error::refused("address", format!("this port {speaks}; the Kafka port is {PORT} by default")))
         };
         match &size {
             [0x15, 0x03, ..] => {
-                return Err(io::Error::other(format!("plaintext {REFUSED}: this listener needs {for_tls}")));
+                return Err(Error::refused("plaintext", format!("this listener needs {for_tls}")));
             }
             b"HTTP" => return wrong_port("speaks HTTP, as the admin port does"),
             _ if (4..=bytes_max).contains(&length) => {}
             _ if self.answered == 0 => return wrong_port("does not speak Kafka's protocol"),
-            _ => return Err(io::Error::new(io::ErrorKind::InvalidData, format!("an answer of {length} bytes"))),
+            _ => return Err(format!("an answer of {length} bytes").into()),
         }
         let mut response = vec![0; length];
         self.fill(&mut response)?;
@@ -318,8 +319,8 @@ fn api_name(key: i16) -> String {
     ApiKey::try_from(key).map_or_else(|()| key.to_string(), |key| format!("{key:?}"))
 }
 
-fn unreadable(key: i16, error: impl std::fmt::Display) -> String {
-    format!("the answer to {} cannot be read: {error}", api_name(key))
+fn unreadable(key: i16, error: impl std::fmt::Display) -> Error {
+    format!("the answer to {} cannot be read: {error}", api_name(key)).into()
 }
 
 /// Encodes a request with its length and header.
@@ -362,9 +363,3 @@ pub const EARLIEST: i64 = -2;
 
 /// The ListOffsets timestamp for the log end offset.
 pub const LATEST: i64 = -1;
-
-/// Returns whether the broker has refused this client's TLS or login, or the address is wrong. No retry changes that.
-pub fn is_final(error: &str) -> bool {
-    ["TLS", "login", "plaintext", "address"].iter().any(|what| error.contains(&format!("{what} {REFUSED}:")))
-        || error.contains("received fatal alert")
-}

@@ -1,4 +1,4 @@
-//! The requests of share groups that [`Client::request`] cannot send: versions that `kafka-protocol` lacks, and those
+//! The requests of share groups that [`Client::ask`] cannot send: versions that `kafka-protocol` lacks, and those
 //! of a share session, which would end if the connection were replaced to renew its login.
 
 use bytes::{Buf, BytesMut};
@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
     ShareFetchResponse,
 };
 
-use super::{Client, Sent, text, unreadable};
+use super::{Client, Error, Sent, text, unreadable};
 use crate::types::varint;
 
 /// What version 2 adds to ShareFetch: the ShareAcquireMode `record_limit`, and no IsRenewAck.
@@ -19,7 +19,7 @@ type Lags = (i16, Vec<(String, i32, i64, Option<i64>)>);
 
 impl Client {
     /// Acquires at most `max_records`, even of a larger batch, if the broker has version 2.
-    pub(crate) fn share_fetch(&mut self, request: &ShareFetchRequest) -> Result<ShareFetchResponse, String> {
+    pub(crate) fn share_fetch(&mut self, request: &ShareFetchRequest) -> Result<ShareFetchResponse, Error> {
         let sent = self.send_edited(request, 2, |frame: &mut BytesMut, body_at| {
             let mut fields = Fields(&frame[body_at..]);
             // The group id, the member id and six numbers come first.
@@ -29,22 +29,22 @@ impl Client {
             frame.extend_from_slice(&rest);
         })?;
         // Both versions have the same response.
-        self.receive::<ShareFetchRequest>(Sent { version: 1, ..sent })
+        self.receive_response::<ShareFetchRequest>(Sent { version: 1, ..sent })
     }
 
     pub(crate) fn share_acknowledge(
         &mut self,
         request: &ShareAcknowledgeRequest,
-    ) -> Result<ShareAcknowledgeResponse, String> {
+    ) -> Result<ShareAcknowledgeResponse, Error> {
         let sent = self.send_edited(request, 1, |_, _| {})?;
-        self.receive::<ShareAcknowledgeRequest>(sent)
+        self.receive_response::<ShareAcknowledgeRequest>(sent)
     }
 
     /// Returns all queues of a share group. Before Kafka 4.2 a broker reports no lag.
-    pub(crate) fn share_lags(&mut self, group: &str) -> Result<Lags, String> {
+    pub(crate) fn share_lags(&mut self, group: &str) -> Result<Lags, Error> {
         let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(text(group).into());
-        let sent =
-            self.send(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group.with_topics(None)]), 1)?;
+        let sent = self
+            .send_request(&DescribeShareGroupOffsetsRequest::default().with_groups(vec![group.with_topics(None)]), 1)?;
         let body = self.receive_body::<DescribeShareGroupOffsetsRequest>(sent)?;
         lags(&body, sent.version).ok_or_else(|| unreadable(ApiKey::DescribeShareGroupOffsets as i16, "it is malformed"))
     }

@@ -15,6 +15,7 @@ use super::reader::{Cluster, Local, audit_schemas};
 use super::session::Session;
 use super::source::{Layout, Place, Source};
 use super::topics::COPY_AGAIN;
+use crate::client::Error;
 use crate::config::security::client::LinkSource;
 use crate::registry::STACK_BYTES;
 use crate::state::Machine;
@@ -45,7 +46,7 @@ struct Checked {
     began_after: LogIndex,
     took: Duration,
     /// The end of the mirror up to which it has read.
-    result: Result<i64, String>,
+    result: Result<i64, Error>,
 }
 
 #[derive(Default)]
@@ -130,7 +131,7 @@ pub(super) fn start_due(
         };
         let error = last.and_then(|it| it.result.as_ref().err());
         match error {
-            Some(error) => findings.add_error(Some(format!("{what} cannot be compared: {error}"))),
+            Some(error) => findings.add_error(Some(error.clone().within(format!("{what} cannot be compared")))),
             None => lines.push(format!("{what} have not been compared yet")),
         }
         let is_awaited = is_clear || since.is_some();
@@ -170,7 +171,7 @@ fn work(session: &Session, source: Source) {
         };
         let (began, began_after) = (Instant::now(), session.applied());
         let result = catch_unwind(AssertUnwindSafe(|| run(session, &mut source, check, &place)));
-        let result = result.unwrap_or_else(|_| Err("a panic, which the leader has logged".to_owned()));
+        let result = result.unwrap_or_else(|_| Err("a panic, which the leader has logged".into()));
         if result.is_err() {
             source.1 = Layout::default();
         }
@@ -180,7 +181,7 @@ fn work(session: &Session, source: Source) {
     }
 }
 
-fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, place: &Place) -> Result<i64, String> {
+fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, place: &Place) -> Result<i64, Error> {
     let (began_after, mut mirror) = (session.applied(), Local(session, of));
     let end = mirror.bounds(place)?.end;
     if subject == Subject::Schemas {
@@ -192,7 +193,7 @@ fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, p
         source.1 = source.0.layout(&[])?;
     }
     if session.read()?.1.source_id.as_deref() != Some(&source.1.cluster_id) {
-        return Err("the source's cluster id has changed".to_owned());
+        return Err("the source's cluster id has changed".into());
     }
     let found = if subject == Subject::Beginning {
         let is_compacted = session.read()?.0.topics().get(of.topic).is_some_and(|topic| topic.settings.compact);
@@ -201,8 +202,12 @@ fn run(session: &Session, source: &mut (Source, Layout), (subject, of): Check, p
         keys::compare([source, &mut mirror], place, end)?
     };
     match found {
-        None if subject == Subject::Beginning => Ok(end),
-        None => session.update(LinkUpdate::Compared(of, began_after)).map(|()| end),
-        Some(why) => session.propose(LinkAction::Stop(vec![(of, format!("{why}; {COPY_AGAIN}"))])).and(Err(why)),
+        None if subject == Subject::Beginning => {}
+        None => session.update(LinkUpdate::Compared(of, began_after))?,
+        Some(why) => {
+            session.propose(LinkAction::Stop(vec![(of, format!("{why}; {COPY_AGAIN}"))]))?;
+            return Err(why.into());
+        }
     }
+    Ok(end)
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use super::cursor::{Cursor, Fetched, Problem, tombstone_ms};
 use super::session::{Pending, Session};
 use super::source::{Place, Source, fetch, list_offsets};
-use crate::client::{EARLIEST, LATEST};
+use crate::client::{EARLIEST, Error, LATEST};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::config::security::client::LinkSource;
 use crate::state::command::{Batch, Trim};
@@ -58,7 +58,7 @@ pub(super) struct Assignment {
     /// Of the partitions as far as their entries are applied.
     pub progress: Arc<BTreeMap<TopicPartition, Progress>>,
     /// What has failed for all of them.
-    pub error: Option<String>,
+    pub error: Option<Error>,
     pub has_ended: bool,
 }
 
@@ -128,7 +128,7 @@ impl Fetcher {
     }
 
     /// Fetches once, and submits what is new. Returns whether any partition has moved.
-    fn step(&mut self, assigned: &BTreeMap<TopicPartition, Place>, bytes_max: i32) -> Result<bool, String> {
+    fn step(&mut self, assigned: &BTreeMap<TopicPartition, Place>, bytes_max: i32) -> Result<bool, Error> {
         let (now, now_ms) = (Instant::now(), self.session.now_ms());
         let (due, from) = self.due(now);
         let response = match from.is_empty() {
@@ -138,7 +138,8 @@ impl Fetcher {
         let (took_ms, applied) = (now.elapsed().as_millis() as i64, self.settle());
         let renewed = self.follow_state(assigned)?;
         self.publish();
-        let response = applied.and(response)?;
+        applied?;
+        let response = response?;
         let topics = response.responses.iter();
         let found: BTreeMap<_, _> = topics
             .flat_map(|of| of.partitions.iter().map(|it| ((of.topic.as_str(), it.partition_index), it)))
@@ -250,7 +251,7 @@ impl Fetcher {
     }
 
     /// Asks where the logs are whose offsets were out of range. Returns whether any can go on.
-    fn find_starts(&mut self, partitions: &[TopicPartition], now_ms: i64) -> Result<bool, String> {
+    fn find_starts(&mut self, partitions: &[TopicPartition], now_ms: i64) -> Result<bool, Error> {
         if partitions.is_empty() {
             return Ok(false);
         }
@@ -259,7 +260,7 @@ impl Fetcher {
         let (bounds, mut has_moved) = (list(EARLIEST)?.into_iter().zip(list(LATEST)?), false);
         for (of, (start, end)) in partitions.iter().zip(bounds) {
             let partition = self.partitions.get_mut(of).expect("it was just fetched");
-            let bounds = start.and_then(|start| Ok((start, end?))).map_err(Problem::Error);
+            let bounds = start.and_then(|start| Ok((start, end?))).map_err(|error| Problem::Error(error.into()));
             let result = bounds.and_then(|(start, end)| partition.cursor.out_of_range(start, end, now_ms));
             has_moved |= result.is_ok();
             partition.note(result);

@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 
 use super::source::{Layout, Place, Source, address, shortened};
-use crate::client::{Client, check, text};
+use crate::client::{Client, Error, check, text};
 use crate::state::link::Scope;
 use crate::types::queue_details::{QueueDetails, TAG};
 use crate::types::trees::CollectTree;
@@ -69,7 +69,7 @@ impl Source {
         layout: &Layout,
         scope: &Scope,
         known: impl Iterator<Item = &'a str>,
-    ) -> Result<Groups, String> {
+    ) -> Result<Groups, Error> {
         let (mut groups, mut bytes_left) = (Groups::new(), BYTES_MAX);
         let mut by_coordinator = BTreeMap::<String, BTreeSet<String>>::new();
         for broker in layout.brokers.values() {
@@ -93,14 +93,14 @@ impl Source {
         match groups.iter().find(|(_, group)| group.is_denied) {
             Some((name, group)) => {
                 let api = if group.is_share { ApiKey::DescribeShareGroupOffsets } else { ApiKey::OffsetFetch };
-                Err(format!("{api:?} for the group {:?}: {DENIED:?}", shortened(name)))
+                Err(group_error(api, name, DENIED))
             }
             None => Ok(groups),
         }
     }
 
     /// Returns the groups outside the scope that are share groups, are denied, or have offsets in its topics.
-    pub(super) fn other_groups(&mut self, layout: &Layout, scope: &Scope) -> Result<Groups, String> {
+    pub(super) fn other_groups(&mut self, layout: &Layout, scope: &Scope) -> Result<Groups, Error> {
         let (mut found, mut bytes_left) = (Groups::new(), BYTES_MAX);
         for broker in layout.brokers.values() {
             let listed = self.with(broker, |client| list(client, |name| !scope.has_group(name)))?;
@@ -123,28 +123,28 @@ impl Source {
     }
 
     /// Fetches the settings of groups. Only a source with share groups has any.
-    pub(super) fn group_settings(&mut self, names: &[&str]) -> Result<Vec<DescribeConfigsResult>, String> {
+    pub(super) fn group_settings(&mut self, names: &[&str]) -> Result<Vec<DescribeConfigsResult>, Error> {
         let any = DescribeConfigsResource::default().with_resource_type(GROUP).with_configuration_keys(None);
         let resources = names.iter().map(|name| any.clone().with_resource_name(text(name))).collect();
         Ok(self.ask_any(&DescribeConfigsRequest::default().with_resources(resources), 4)?.results)
     }
 
     /// Returns whether the user may not describe a group. Any broker checks that, before it looks for the group.
-    pub(super) fn denies_group(&mut self, name: &str) -> Result<bool, String> {
+    pub(super) fn denies_group(&mut self, name: &str) -> Result<bool, Error> {
         let request = OffsetFetchRequest::default().with_group_id(GroupId(text(name))).with_topics(None);
         Ok(self.ask_any(&request, 7)?.error_code == DENIED.code())
     }
 }
 
 /// Lists the groups of one broker, without their offsets.
-fn list(client: &mut Client, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<(String, Group)>, String> {
-    let mut response = client.request(&ListGroupsRequest::default(), 4)?;
+fn list(client: &mut Client, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<(String, Group)>, Error> {
+    let mut response = client.ask(&ListGroupsRequest::default(), 4)?;
     check(response.error_code, Some(&format!("ListGroups at {}", client.address())))?;
     response.groups.retain(|it| is_wanted(&it.group_id));
     // Before version 4 the list has no states. A group whose state stays unknown counts as running.
     for part in response.groups.chunks_mut(PIPELINED).filter(|part| part.iter().any(|it| it.group_state.is_empty())) {
         let request = DescribeGroupsRequest::default().with_groups(part.iter().map(|it| it.group_id.clone()).collect());
-        for described in client.request(&request, 4)?.groups.into_iter().filter(|it| it.error_code == 0) {
+        for described in client.ask(&request, 4)?.groups.into_iter().filter(|it| it.error_code == 0) {
             if let Some(listed) = part.iter_mut().find(|it| it.group_id == described.group_id) {
                 listed.group_state = text(&shortened(&described.group_state));
             }
@@ -158,11 +158,15 @@ fn list(client: &mut Client, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<(St
     Ok(groups.collect())
 }
 
+fn group_error(api: ApiKey, group: &str, code: E) -> Error {
+    Error::from(code).within(format!("{api:?} for the group {:?}", shortened(group)))
+}
+
 fn charge(left: usize, bytes: usize) -> Result<usize, String> {
     left.checked_sub(bytes).ok_or_else(|| format!("the groups' offsets take more than {} MiB", BYTES_MAX >> 20))
 }
 
-fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, left: &mut usize) -> Result<(), String> {
+fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, left: &mut usize) -> Result<(), Error> {
     let (of_shares, names): (Vec<&String>, Vec<&String>) = names.iter().partition(|name| groups[*name].is_share);
     if client.serves(ApiKey::DescribeShareGroupOffsets) {
         for name in of_shares {
@@ -176,10 +180,10 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
             .with_require_stable(is_stable)
     };
     // A running transactional worker nearly always has pending offsets. It blocks a promotion anyway.
-    let sent = names.iter().map(|name| client.send(&request(name, !groups[*name].has_members), 7));
+    let sent = names.iter().map(|name| client.send_request(&request(name, !groups[*name].has_members), 7));
     let mut unstable = Vec::new();
     for (name, sent) in names.iter().copied().zip(sent.collect::<Result<Vec<_>, _>>()?) {
-        let response = client.receive::<OffsetFetchRequest>(sent)?;
+        let response = client.receive_response::<OffsetFetchRequest>(sent)?;
         let of_partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         if of_partitions.chain([response.error_code]).any(|code| code == E::UnstableOffsetCommit.code()) {
             unstable.push(name);
@@ -190,19 +194,19 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
         }
     }
     for name in unstable {
-        let offsets = offsets_in(&client.request(&request(name, false), 7)?, name, left)?;
+        let offsets = offsets_in(&client.ask(&request(name, false), 7)?, name, left)?;
         let group = groups.entry(name.clone()).or_default();
         (group.offsets, group.is_unstable) = (offsets, true);
     }
     Ok(())
 }
 
-fn fetch_queues(client: &mut Client, name: &str, group: &mut Group, left: &mut usize) -> Result<(), String> {
+fn fetch_queues(client: &mut Client, name: &str, group: &mut Group, left: &mut usize) -> Result<(), Error> {
     let (code, queues) = client.share_lags(name)?;
     match E::try_from_code(code) {
         None | Some(E::GroupIdNotFound) => {}
         Some(DENIED) => group.is_denied = true,
-        Some(error) => return Err(format!("DescribeShareGroupOffsets for the group {:?}: {error:?}", shortened(name))),
+        Some(error) => return Err(group_error(ApiKey::DescribeShareGroupOffsets, name, error)),
     }
     for (topic, partition, start, lag) in queues {
         *left = charge(*left, topic.len() + 2 * OFFSET_BYTES)?;
@@ -217,10 +221,10 @@ fn fetch_queues(client: &mut Client, name: &str, group: &mut Group, left: &mut u
 }
 
 /// Only Katomic owes dead letters. Other brokers ignore the tagged field.
-fn owed_letters(client: &mut Client, name: &str) -> Result<u64, String> {
+fn owed_letters(client: &mut Client, name: &str) -> Result<u64, Error> {
     let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-    let groups = client.request(&request.with_unknown_tagged_field(TAG, Default::default()), 0)?.groups;
+    let groups = client.ask(&request.with_unknown_tagged_field(TAG, Default::default()), 0)?.groups;
     let queues = groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
     let details =
         queues.filter_map(|it| serde_json::from_slice::<QueueDetails>(it.unknown_tagged_fields.get(&TAG)?).ok());
@@ -231,10 +235,10 @@ fn offsets_in(
     response: &OffsetFetchResponse,
     group: &str,
     left: &mut usize,
-) -> Result<BTreeMap<Place, (i64, String)>, String> {
+) -> Result<BTreeMap<Place, (i64, String)>, Error> {
     let check = |code: i16| match E::try_from_code(code) {
         None | Some(E::GroupIdNotFound | E::UnknownTopicOrPartition) => Ok(()),
-        Some(error) => Err(format!("OffsetFetch for the group {:?}: {error:?}", shortened(group))),
+        Some(error) => Err(group_error(ApiKey::OffsetFetch, group, error)),
     };
     check(response.error_code)?;
     let mut offsets = BTreeMap::new();

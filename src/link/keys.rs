@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use super::reader::{Cluster, Digest, Records, difference};
 use super::source::Place;
+use crate::client::Error;
 
 /// The keys in memory, about 35 MB. If there are more, the logs are read again for each half of them.
 const KEYS_MAX: usize = if cfg!(test) { 4 } else { 900_000 };
@@ -33,7 +34,7 @@ pub(super) fn compare_beginnings(
     place: &Place,
     end: i64,
     is_compacted: bool,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, Error> {
     let [source, mirror] = both;
     let start = source.bounds(place)?.start.max(mirror.bounds(place)?.start);
     let [mut theirs, mut ours] = [0, 1].map(|side| Records::new(side, place, start..end));
@@ -53,7 +54,7 @@ pub(super) fn compare_beginnings(
 }
 
 /// Returns how the mirror differs below `end`, if it does. `both` has the source and the mirror.
-pub(super) fn compare(mut both: [&mut dyn Cluster; 2], place: &Place, end: i64) -> Result<Option<String>, String> {
+pub(super) fn compare(mut both: [&mut dyn Cluster; 2], place: &Place, end: i64) -> Result<Option<String>, Error> {
     // Each part has the keys whose hashes end with these bits.
     let mut parts = vec![(0_u128, 0_u128)];
     while let Some((mask, bits)) = parts.pop() {
@@ -71,7 +72,7 @@ fn compare_part(
     place: &Place,
     end: i64,
     is_wanted: impl Fn(u128) -> bool,
-) -> Result<Verdict, String> {
+) -> Result<Verdict, Error> {
     let start = both[0].bounds(place)?.start.max(both[1].bounds(place)?.start);
     let mut logs = [0, 1].map(|side| Records::new(side, place, start..end));
     let mut next = [logs[0].next(both[0])?, logs[1].next(both[1])?];
@@ -113,7 +114,7 @@ fn compare_part(
         None => Ok(Verdict::Equal),
         // An empty response proves nothing.
         Some((offset, side)) if offset >= logs[1 - side].left.start => {
-            Err(format!("only one of the clusters serves records from offset {offset} on"))
+            Err(format!("only one of the clusters serves records from offset {offset} on").into())
         }
         Some((offset, 0)) => Ok(Verdict::Differs(format!("the source now has other records at offset {offset}"))),
         Some((offset, _)) => Ok(Verdict::Differs(format!(
@@ -130,11 +131,11 @@ mod tests {
 
     /// A log with one character for each offset: a key, its capital for a tombstone, or a dot for a gap.
     impl Cluster for &str {
-        fn bounds(&mut self, _: &Place) -> Result<std::ops::Range<i64>, String> {
+        fn bounds(&mut self, _: &Place) -> Result<std::ops::Range<i64>, Error> {
             Ok(0..self.len() as i64)
         }
 
-        fn fetch(&mut self, _: &Place, from: i64, _: i32) -> Result<(Option<Fetched>, bool), String> {
+        fn fetch(&mut self, _: &Place, from: i64, _: i32) -> Result<(Option<Fetched>, bool), Error> {
             let batch =
                 (0..).zip(self.bytes()).find(|(offset, key)| *offset >= from && *key != b'.').map(|(offset, key)| {
                     let record = [14, 0, 0, 0, 2, key.to_ascii_lowercase(), u8::from(key.is_ascii_uppercase()), 0];

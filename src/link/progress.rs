@@ -11,7 +11,7 @@ use super::queues;
 use super::session::Session;
 use super::source::{Place, shortened};
 use super::topics::{COPY_AGAIN, Survey};
-use crate::client::TOO_OLD;
+use crate::client::{Error, ErrorKind};
 use crate::state::Machine;
 use crate::state::link::{Report, Review, Round, SCHEMAS, SOURCE, Stopped};
 use crate::types::TopicPartition;
@@ -38,12 +38,14 @@ fn add_some(list: &mut Vec<String>, mut lines: impl Iterator<Item = String>, oth
 }
 
 impl Findings {
-    /// Keeps the first error.
-    pub fn add_error(&mut self, error: Option<String>) {
-        if let Some(error) = error.as_ref().filter(|error| error.ends_with(TOO_OLD) && !self.has_stops()) {
-            self.stop(SOURCE, None, 1, &shortened(error));
+    /// Keeps the first error. A source that is too old also counts as a stop.
+    pub fn add_error(&mut self, error: Option<impl Into<Error>>) {
+        let Some(error): Option<Error> = error.map(Into::into) else { return };
+        let message = shortened(&error.to_string());
+        if error.kind() == ErrorKind::TooOld && !self.has_stops() {
+            self.stop(SOURCE, None, 1, &message);
         }
-        self.report.error = self.report.error.take().or(error.map(|error| shortened(&error)));
+        self.report.error.get_or_insert(message);
     }
 
     pub fn block(&mut self, why: String) {
@@ -203,5 +205,21 @@ impl Rates {
                 .then(|| (lag_records as f64 / gained.max(1e-9)).ceil() as u64),
             ..Report::default()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_that_is_too_old_stops_the_link_but_those_words_do_not() {
+        let words = "a broker's own message, which is too old";
+        let mut findings = Findings::default();
+        findings.add_error(Some(words));
+        assert!(findings.has_problems() && !findings.has_stops());
+        findings.add_error(Some(Error::new(ErrorKind::TooOld, "version 3".to_owned()).within("the keys")));
+        assert_eq!(findings.report.stopped[0].reason, "the keys: version 3");
+        assert_eq!(findings.report.error.as_deref(), Some(words));
     }
 }

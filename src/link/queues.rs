@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::groups::{Group, Groups};
 use super::session::Session;
 use super::source::{Place, Source};
+use crate::client::Error;
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
@@ -19,7 +20,7 @@ use crate::types::trees::CollectTree;
 
 /// Gives share groups a start and a lag in every partition of the mirrors that they read. `machine` must be older than
 /// `groups`, so that a queue without lag has settled all that its mirror has.
-pub(super) fn locate(source: &mut Source, machine: &Machine, mut groups: Groups) -> Result<Groups, String> {
+pub(super) fn locate(source: &mut Source, machine: &Machine, mut groups: Groups) -> Result<Groups, Error> {
     for (name, group) in groups.iter_mut().filter(|(_, group)| group.is_share) {
         let is_latest = group.offsets.values().any(|(start, _)| *start < 0) && starts_at_latest(source, name)?;
         let topics: BTreeSet<_> = group.offsets.keys().map(|(topic, _)| topic.clone()).collect_tree();
@@ -45,7 +46,7 @@ fn within(log: Offsets, start: i64, lag_max: u64) -> (i64, u64) {
 }
 
 /// Returns false also if the source denies the setting, so that no record is skipped.
-fn starts_at_latest(source: &mut Source, group: &str) -> Result<bool, String> {
+fn starts_at_latest(source: &mut Source, group: &str) -> Result<bool, Error> {
     let settings = source.group_settings(&[group])?.into_iter().flat_map(|result| result.configs);
     let mut values = settings.filter(|it| &*it.name == "share.auto.offset.reset").filter_map(|it| it.value);
     Ok(values.any(|value| value.trim().eq_ignore_ascii_case("latest")))

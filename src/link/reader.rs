@@ -10,7 +10,7 @@ use super::cursor::Fetched;
 use super::fetcher::fetched;
 use super::session::Session;
 use super::source::{FETCH_WAIT, Layout, Place, Source, fetch};
-use crate::client::{EARLIEST, LATEST, check};
+use crate::client::{EARLIEST, Error, LATEST, check};
 use crate::read::{Fetch, FetchPartition, Isolation};
 use crate::registry::Audit;
 use crate::state::link::SCHEMAS;
@@ -28,14 +28,14 @@ pub(super) const NAMES: [&str; 2] = ["the source", "this cluster"];
 /// Where records are read.
 pub(super) trait Cluster {
     /// Returns a partition's log start offset and high watermark.
-    fn bounds(&mut self, place: &Place) -> Result<Range<i64>, String>;
+    fn bounds(&mut self, place: &Place) -> Result<Range<i64>, Error>;
 
     /// Fetches committed records. Also returns whether the response was throttled.
-    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String>;
+    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), Error>;
 }
 
 impl Cluster for (Source, Layout) {
-    fn bounds(&mut self, place: &Place) -> Result<Range<i64>, String> {
+    fn bounds(&mut self, place: &Place) -> Result<Range<i64>, Error> {
         let mut list = |timestamp| {
             let mut offsets = BTreeMap::new();
             self.0.list_offsets(&self.1, [place].into_iter(), (timestamp, &mut offsets)).map(|()| offsets[place])
@@ -43,7 +43,7 @@ impl Cluster for (Source, Layout) {
         Ok(list(EARLIEST)?..list(LATEST)?)
     }
 
-    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String> {
+    fn fetch(&mut self, place: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), Error> {
         let from = [(place.clone(), offset, bytes_max)];
         let response = self.0.with(self.1.leader(place)?, |client| fetch(client, &from, bytes_max))?;
         let data = response.responses.iter().flat_map(|topic| &topic.partitions).next();
@@ -57,16 +57,16 @@ impl Cluster for (Source, Layout) {
 pub(super) struct Local<'a>(pub &'a Session, pub TopicPartition);
 
 impl Cluster for Local<'_> {
-    fn bounds(&mut self, _: &Place) -> Result<Range<i64>, String> {
+    fn bounds(&mut self, _: &Place) -> Result<Range<i64>, Error> {
         let (machine, _) = self.0.read()?;
         let partition = machine.topics().partition(self.1).ok_or("the mirror was deleted")?;
         Ok(partition.log_start_offset.0..partition.next_offset.0)
     }
 
-    fn fetch(&mut self, _: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), String> {
+    fn fetch(&mut self, _: &Place, offset: i64, bytes_max: i32) -> Result<(Option<Fetched>, bool), Error> {
         let (session, bytes_max) = (self.0, bytes_max.unsigned_abs() as usize);
         if session.is_over() {
-            return Err("the link has stopped on this node".to_owned());
+            return Err("the link has stopped on this node".into());
         }
         let partitions = vec![FetchPartition { partition: self.1, from: Offset(offset), bytes_max }];
         let fetch = Fetch { partitions, wait_max: FETCH_WAIT, bytes_min: 1, bytes_max, may_be_ahead: false };
@@ -136,7 +136,7 @@ impl Records {
         self.fetched.into_iter()
     }
 
-    pub fn next(&mut self, cluster: &mut dyn Cluster) -> Result<Option<Digest>, String> {
+    pub fn next(&mut self, cluster: &mut dyn Cluster) -> Result<Option<Digest>, Error> {
         while self.fetched.is_empty() && !self.left.is_empty() {
             let mut digests = std::mem::take(&mut self.fetched);
             self.fetch(cluster, |record| {
@@ -149,11 +149,12 @@ impl Records {
 
     /// Passes the records of one response to `take`, until it returns false. If the cluster serves no more, `left`
     /// ends there.
-    fn fetch(&mut self, cluster: &mut dyn Cluster, mut take: impl FnMut(&Record<'_>) -> bool) -> Result<(), String> {
+    fn fetch(&mut self, cluster: &mut dyn Cluster, mut take: impl FnMut(&Record<'_>) -> bool) -> Result<(), Error> {
         let (Self { side, place, left, bytes_max, .. }, mut empty) = (self, 0);
         let Range { start, end } = *left;
-        let failed =
-            |error: String| format!("{}: partition {} of {}, offset {start}: {error}", NAMES[*side], place.1, place.0);
+        let failed = |error: Error| {
+            error.within(format!("{}: partition {} of {}, offset {start}", NAMES[*side], place.1, place.0))
+        };
         while left.start == start && left.start < left.end {
             let (data, is_throttled) = cluster.fetch(place, start, *bytes_max).map_err(failed)?;
             if let Some(mut data) = data {
@@ -166,7 +167,7 @@ impl Records {
                     RECORD_BYTES_MAX,
                     take,
                 )
-                .map_err(failed)?;
+                .map_err(|why| failed(why.into()))?;
                 // What follows an open transaction is not decided yet.
                 left.end = end.min(data.last_stable_offset.max(left.start));
             }
@@ -181,7 +182,7 @@ impl Records {
 
 /// Reads this cluster's `_schemas` up to `end`. Returns how many versions it has, and what the registry cannot serve.
 /// It needs the registry's size of stack.
-pub(super) fn audit_schemas(cluster: &mut dyn Cluster, end: i64) -> Result<(usize, Vec<String>), String> {
+pub(super) fn audit_schemas(cluster: &mut dyn Cluster, end: i64) -> Result<(usize, Vec<String>), Error> {
     let (place, mut audit) = ((SCHEMAS.into(), 0), Audit::default());
     let mut records = Records::new(1, &place, cluster.bounds(&place)?.start..end);
     while !records.left.is_empty() {
@@ -191,4 +192,34 @@ pub(super) fn audit_schemas(cluster: &mut dyn Cluster, end: i64) -> Result<(usiz
         })?;
     }
     Ok(audit.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::error::ResponseError as E;
+
+    use super::*;
+    use crate::client::ErrorKind;
+
+    /// A cluster that answers every request with this code.
+    impl Cluster for E {
+        fn bounds(&mut self, _: &Place) -> Result<Range<i64>, Error> {
+            Err((*self).into())
+        }
+
+        fn fetch(&mut self, _: &Place, _: i64, _: i32) -> Result<(Option<Fetched>, bool), Error> {
+            Err((*self).into())
+        }
+    }
+
+    #[test]
+    fn a_topic_named_like_a_denial_does_not_make_a_failed_fetch_one() {
+        for (topic, mut code, kind) in [
+            ("TopicAuthorizationFailed", E::NotLeaderOrFollower, ErrorKind::Other),
+            ("orders", E::TopicAuthorizationFailed, ErrorKind::Denied),
+        ] {
+            let error = Records::new(0, &(topic.into(), 2), 5..9).next(&mut code).unwrap_err();
+            assert_eq!(error, Error::new(kind, format!("the source: partition 2 of {topic}, offset 5: {code:?}")));
+        }
+    }
 }

@@ -24,7 +24,7 @@ use super::session::Session;
 use super::source::{Place, Source};
 use super::topics::{COPY_AGAIN, STOPS_PER_ENTRY, Survey, Topics};
 use super::{checks, offsets, queues, review};
-use crate::client::{EARLIEST, LATEST};
+use crate::client::{EARLIEST, Error, LATEST};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::config::log_throttle::LogThrottle;
 use crate::config::security::client::LinkSource;
@@ -152,7 +152,7 @@ impl Rounds<'_> {
     }
 
     /// Steps 1 to 3. Returns the log starts, unless the source cannot be reached.
-    fn ask_source(&mut self, began: Instant, findings: &mut Findings) -> Result<BTreeMap<Place, i64>, String> {
+    fn ask_source(&mut self, began: Instant, findings: &mut Findings) -> Result<BTreeMap<Place, i64>, Error> {
         let facts = link::Round { began_ms: self.session.now_ms(), began_after: self.session.applied() };
         let last = match &mut self.survey {
             Some(survey) => survey,
@@ -168,7 +168,7 @@ impl Rounds<'_> {
         let groups = groups.map(|groups| queues::locate(&mut self.source, &machine, groups?)).transpose();
         // Records are copied even if the groups cannot be read.
         let survey = self.topics.survey(self.session, &mut self.source)?;
-        let assigned = self.assign(&survey);
+        let assigned = self.assign(&survey).map_err(Error::from);
         let listed = self.source.list_offsets(&survey.layout, survey.partitions.values(), (LATEST, &mut cut));
         self.ends.extend(cut.clone());
         let survey = self.survey.insert(survey);
@@ -184,7 +184,7 @@ impl Rounds<'_> {
 
     /// Reads the settings and reviews the source, if that is due. No report allows a promotion without a review that
     /// began after the last change.
-    fn review(&mut self, findings: &mut Findings) -> Result<(), String> {
+    fn review(&mut self, findings: &mut Findings) -> Result<(), Error> {
         let Reviewed { ended, began_after, last_step: (was_clear, bytes), .. } = self.reviewed;
         let is_outdated = began_after < Some(self.session.read()?.1.changed_at);
         let is_due = match findings.is_clear() {
@@ -246,7 +246,7 @@ impl Rounds<'_> {
     }
 
     /// Returns what the fetchers know of the partitions that are theirs, and the first error of one.
-    fn progress(&self) -> (BTreeMap<TopicPartition, Progress>, Option<String>) {
+    fn progress(&self) -> (BTreeMap<TopicPartition, Progress>, Option<Error>) {
         let (mut all, mut error) = (BTreeMap::new(), None);
         for assignment in self.fetchers.values().map(|it| it.lock()) {
             let own = assignment.progress.iter().filter(|(of, _)| assignment.partitions.contains_key(of));

@@ -11,7 +11,7 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{ApiKey, FetchRequest, FetchResponse, ListOffsetsRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 
-use crate::client::{Client, Options, check, refusal, topic_name};
+use crate::client::{Client, Error, Options, check, topic_name};
 use crate::config::address::Address;
 use crate::config::security::client::LinkSource;
 use crate::types::TopicId;
@@ -57,13 +57,13 @@ impl Layout {
         address.map(String::as_str).ok_or_else(|| format!("partition {partition} of {topic} has no leader"))
     }
 
-    fn add(&mut self, response: MetadataResponse) -> Result<(), String> {
+    fn add(&mut self, response: MetadataResponse) -> Result<(), Error> {
         self.cluster_id = shortened(response.cluster_id.as_deref().unwrap_or_default());
         for broker in response.brokers.iter().take(BROKERS_MAX + 1) {
             self.brokers.insert(broker.node_id.0, address(&broker.host, broker.port));
         }
         if self.brokers.len() > BROKERS_MAX {
-            return Err(format!("the source has more than {BROKERS_MAX} brokers"));
+            return Err(format!("the source has more than {BROKERS_MAX} brokers").into());
         }
         for topic in response.topics {
             let [mut leaders, mut epochs] = [(); 2].map(|()| vec![-1; topic.partitions.len()]);
@@ -113,8 +113,8 @@ impl Source {
     pub(super) fn with<T>(
         &mut self,
         address: &str,
-        ask: impl FnOnce(&mut Client) -> Result<T, String>,
-    ) -> Result<T, String> {
+        ask: impl FnOnce(&mut Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let client = match self.connections.entry(address.to_owned()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => place.insert(Client::connect_with(address, &self.options)?),
@@ -123,13 +123,13 @@ impl Source {
     }
 
     /// Sends a request to the broker that has last given the metadata.
-    pub(super) fn ask_any<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, String> {
+    pub(super) fn ask_any<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Error> {
         let address = self.contacts.first().cloned().unwrap_or_default();
-        self.with(&address, |client| client.request(request, version))
+        self.with(&address, |client| client.ask(request, version))
     }
 
     /// Returns whether that broker has an API.
-    pub(super) fn serves(&mut self, key: ApiKey) -> Result<bool, String> {
+    pub(super) fn serves(&mut self, key: ApiKey) -> Result<bool, Error> {
         let address = self.contacts.first().cloned().unwrap_or_default();
         self.with(&address, |client| Ok(client.serves(key)))
     }
@@ -139,18 +139,18 @@ impl Source {
         let (first, mut other) = (self.contacts.first().cloned(), Layout::default());
         let mut brokers = layout.brokers.values().filter(|it| layout.brokers.len() > 1 && Some(*it) != first.as_ref());
         _ = brokers
-            .any(|broker| self.with(broker, |client| other.add(client.metadata(Some(topics.to_vec()))?)).is_ok());
+            .any(|broker| self.with(broker, |client| other.add(client.ask_metadata(Some(topics.to_vec()))?)).is_ok());
         other
     }
 
     /// Fetches the metadata of all topics. That leaves out denied ones, so it asks for `wanted` by name too.
-    pub(super) fn layout(&mut self, wanted: &[&str]) -> Result<Layout, String> {
+    pub(super) fn layout(&mut self, wanted: &[&str]) -> Result<Layout, Error> {
         let describe = |client: &mut Client| {
             let mut layout = Layout::default();
-            layout.add(client.metadata(None)?)?;
+            layout.add(client.ask_metadata(None)?)?;
             let missing: Vec<&str> = wanted.iter().copied().filter(|name| !layout.topics.contains_key(*name)).collect();
             if !missing.is_empty() {
-                layout.add(client.metadata(Some(missing))?)?;
+                layout.add(client.ask_metadata(Some(missing))?)?;
             }
             Ok(layout)
         };
@@ -169,7 +169,7 @@ impl Source {
             self.connections.retain(|address, _| self.contacts.contains(address));
             return Ok(layout);
         }
-        Err(first_error.unwrap_or_else(|| "no address was given".to_owned()))
+        Err(first_error.unwrap_or_else(|| "no address was given".into()))
     }
 
     /// Asks the leaders of these partitions for their log starts or high watermarks. `offsets` gets those that can be
@@ -179,12 +179,12 @@ impl Source {
         layout: &Layout,
         places: impl Iterator<Item = &'a Place>,
         (timestamp, offsets): (i64, &mut BTreeMap<Place, i64>),
-    ) -> Result<(), String> {
+    ) -> Result<(), Error> {
         let (mut by_leader, mut result) = (BTreeMap::<&str, Vec<Place>>::new(), Ok(()));
         for place in places {
             match layout.leader(place) {
                 Ok(leader) => by_leader.entry(leader).or_default().push(place.clone()),
-                Err(error) => result = result.and(Err(error)),
+                Err(error) => result = result.and(Err(error.into())),
             }
         }
         for (leader, places) in by_leader {
@@ -206,15 +206,14 @@ pub(super) fn list_offsets(
     client: &mut Client,
     places: &[Place],
     timestamp: i64,
-) -> Result<Vec<Result<i64, String>>, String> {
+) -> Result<Vec<Result<i64, Error>>, Error> {
     let partition =
         |place: &Place| ListOffsetsPartition::default().with_partition_index(place.1).with_timestamp(timestamp);
     let topic = |of: &[Place]| {
         ListOffsetsTopic::default().with_name(topic_name(&of[0].0)).with_partitions(of.iter().map(partition).collect())
     };
     let topics = places.chunk_by(|a, b| a.0 == b.0).map(topic).collect();
-    let response =
-        client.request(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics), 4)?;
+    let response = client.ask(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics), 4)?;
     let topics = response.topics.iter();
     let found: BTreeMap<_, _> = topics
         .flat_map(|of| of.partitions.iter().map(|it| ((of.name.as_str(), it.partition_index), it)))
@@ -222,15 +221,15 @@ pub(super) fn list_offsets(
     let offset = |(topic, partition): &Place| match found.get(&(&**topic, *partition)) {
         Some(it) if it.error_code == 0 && it.offset >= 0 => Ok(it.offset),
         other => {
-            let why = other.and_then(|it| refusal(it.error_code, None)).unwrap_or_else(|| "no offset".to_owned());
-            Err(format!("ListOffsets for partition {partition} of {topic}: {why}"))
+            let why = other.and_then(|it| check(it.error_code, None).err()).unwrap_or_else(|| "no offset".into());
+            Err(why.within(format!("ListOffsets for partition {partition} of {topic}")))
         }
     };
     Ok(places.iter().map(offset).collect())
 }
 
 /// Fetches the committed records of partitions from these offsets on, in this order, each with its limit in bytes.
-pub(super) fn fetch(client: &mut Client, from: &[(Place, i64, i32)], bytes_max: i32) -> Result<FetchResponse, String> {
+pub(super) fn fetch(client: &mut Client, from: &[(Place, i64, i32)], bytes_max: i32) -> Result<FetchResponse, Error> {
     let partition = |((_, partition), offset, limit): &(Place, i64, i32)| {
         let partition = FetchPartition::default().with_partition(*partition).with_fetch_offset(*offset);
         partition.with_partition_max_bytes(bytes_max.min(*limit))
@@ -245,7 +244,7 @@ pub(super) fn fetch(client: &mut Client, from: &[(Place, i64, i32)], bytes_max: 
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(from.chunk_by(|a, b| a.0.0 == b.0.0).map(topic).collect());
-    let response = client.request(&request, 11)?;
+    let response = client.ask(&request, 11)?;
     check(response.error_code, Some("Fetch")).map(|()| response)
 }
 

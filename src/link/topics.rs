@@ -12,7 +12,7 @@ use super::session::Session;
 use super::settings;
 use super::source::{Layout, Place, Source, SourceTopic, shortened};
 use crate::api::topics::fresh_topic_id;
-use crate::client::text;
+use crate::client::{Error, text};
 use crate::config::limits::TRIMS_PER_ENTRY_MAX;
 use crate::state::Machine;
 use crate::state::command::NewTopic;
@@ -44,7 +44,7 @@ pub(super) struct Survey {
     /// The settings that were read and are not followed, each with the reason and its topics.
     pub settings_left: BTreeMap<(String, String), Vec<Arc<str>>>,
     /// Why some topic is missing from `partitions` for the moment.
-    pub error: Option<String>,
+    pub error: Option<Error>,
 }
 
 /// What is remembered between two surveys.
@@ -58,7 +58,7 @@ pub(super) struct Topics {
 
 impl Topics {
     /// Reads the source's metadata, and proposes what the mirrors lack.
-    pub fn survey(&mut self, session: &Session, source: &mut Source) -> Result<Survey, String> {
+    pub fn survey(&mut self, session: &Session, source: &mut Source) -> Result<Survey, Error> {
         let (machine, link) = session.read()?;
         let mirrors: Vec<_> = link.mirrors.keys().filter_map(|id| machine.topics().get(*id)).collect();
         let schemas =
@@ -66,7 +66,7 @@ impl Topics {
         let layout =
             source.layout(&mirrors.iter().map(|topic| topic.name.as_str()).chain(schemas).collect::<Vec<_>>())?;
         if layout.cluster_id == session.api.log.cluster_id() {
-            return Err("the source is this cluster itself".to_owned());
+            return Err("the source is this cluster itself".into());
         }
         let mut survey = Survey::default();
         if let Some(known) = link.source_id.as_deref().filter(|known| *known != layout.cluster_id) {
@@ -74,13 +74,13 @@ impl Topics {
             survey
                 .stopped
                 .extend(mirrors.iter().map(|it| (it.name.as_str().into(), (it.partitions.len(), why.clone()))));
-            return Ok(Survey { error: Some(why), ..survey });
+            return Ok(Survey { error: Some(why.into()), ..survey });
         }
         super::epochs::follow(session, &link, &layout)?;
         let gone = mirrors.iter().filter(|mirror| !layout.topics.contains_key(mirror.name.as_str()));
         let gone: Vec<&Topic> = gone.map(|mirror| &***mirror).collect();
         survey.deleted = gone.iter().map(|mirror| mirror.name.clone()).collect_tree();
-        survey.error = stop_deleted((session, &link), (source, &layout), gone).err();
+        survey.error = stop_deleted((session, &link), (source, &layout), gone).err().map(Error::from);
         let is_due = !std::mem::replace(&mut self.knows_settings, true);
         let (mut usable, mut outdated) = (Vec::new(), Vec::new());
         for (name, topic) in layout.topics.iter().filter(|(name, _)| link.scope.has_topic(name)) {
@@ -93,7 +93,7 @@ impl Topics {
         for topics in outdated.chunks(TOPICS_PER_REQUEST) {
             let described = describe(source, topics);
             let is_reached = described.is_ok();
-            if let Err(error) = described.and_then(|it| survey.update(session, &layout.cluster_id, topics, &it)) {
+            if let Err(error) = described.and_then(|it| Ok(survey.update(session, &layout.cluster_id, topics, &it)?)) {
                 self.knows_settings &= !is_due;
                 survey.error.get_or_insert(error);
             }
@@ -106,14 +106,14 @@ impl Topics {
             let mirror = machine.topics().named(name).filter(|mirror| machine.is_mirror(mirror.id));
             let count = mirror.map_or(0, |mirror| mirror.partitions.len());
             if count != layout.topics[name].leaders.len() {
-                survey.error.get_or_insert_with(|| format!("the mirror of {name} is not complete yet"));
+                survey.error.get_or_insert_with(|| format!("the mirror of {name} is not complete yet").into());
             }
             let partition = |topic, partition| (TopicPartition { topic, partition }, (name.clone(), partition));
             survey.partitions.extend(mirror.iter().flat_map(|it| (0..count as i32).map(|at| partition(it.id, at))));
         }
         self.stopped = survey.stopped.keys().cloned().collect_tree();
         survey.layout = layout;
-        survey.error = survey.error.take().or(survey.store_epochs(session, &machine).err());
+        survey.error = survey.error.take().or(survey.store_epochs(session, &machine).err().map(Error::from));
         Ok(survey)
     }
 }
@@ -140,7 +140,7 @@ impl Survey {
             }
             Some(E::TopicAuthorizationFailed) => DENIED.to_owned(),
             Some(error) => {
-                self.error.get_or_insert_with(|| format!("Metadata for {name}: {error:?}"));
+                self.error.get_or_insert_with(|| Error::from(error).within(format!("Metadata for {name}")));
                 return false;
             }
             None if known_id.zip(topic.id).is_some_and(|(known, id)| known != id) => {
@@ -172,7 +172,7 @@ impl Survey {
                 None => settings::follow(&machine, result, topic.factor),
                 Some(E::TopicAuthorizationFailed) => Err(DENIED.to_owned()),
                 Some(error) => {
-                    self.error.get_or_insert_with(|| format!("DescribeConfigs for {name}: {error:?}"));
+                    self.error.get_or_insert_with(|| Error::from(error).within(format!("DescribeConfigs for {name}")));
                     continue;
                 }
             };
@@ -197,7 +197,7 @@ impl Survey {
     }
 }
 
-fn describe(source: &mut Source, topics: &[(&Arc<str>, &SourceTopic)]) -> Result<Vec<DescribeConfigsResult>, String> {
+fn describe(source: &mut Source, topics: &[(&Arc<str>, &SourceTopic)]) -> Result<Vec<DescribeConfigsResult>, Error> {
     let resource = |(name, _): &(&Arc<str>, _)| {
         let resource = DescribeConfigsResource::default().with_resource_type(TOPIC).with_resource_name(text(name));
         resource.with_configuration_keys(None)

@@ -10,6 +10,7 @@ use super::groups::Group;
 use super::reader::{Cluster, Digest, NAMES, Records, audit_schemas, difference};
 use super::review::readers::Readers;
 use super::source::{Layout, Place, Source, shortened};
+use crate::client::{Error, ErrorKind};
 use crate::registry::STACK_BYTES;
 use crate::state::link::{Review, SCHEMAS, Scope};
 use crate::types::trees::CollectTree;
@@ -94,11 +95,11 @@ impl<'a> Comparison<'a> {
         Ok(this.found)
     }
 
-    fn describe(&mut self, topics: &[&str]) -> Result<(), String> {
+    fn describe(&mut self, topics: &[&str]) -> Result<(), Error> {
         for ((source, layout), name) in self.clusters.iter_mut().zip(NAMES) {
-            *layout = source.layout(topics).map_err(|error| format!("{name}: {error}"))?;
+            *layout = source.layout(topics).map_err(|error| error.within(name))?;
             if let Some((topic, error)) = topics.iter().find_map(|it| Some((it, layout.topics.get(*it)?.error?))) {
-                return Err(format!("{name}: Metadata for {topic}: {error:?}"));
+                return Err(Error::from(error).within(format!("{name}: Metadata for {topic}")));
             }
         }
         Ok(())
@@ -107,11 +108,10 @@ impl<'a> Comparison<'a> {
     fn retrying<T>(
         &mut self,
         topics: &[&str],
-        mut work: impl FnMut(&mut Self) -> Result<T, String>,
-    ) -> Result<T, String> {
+        mut work: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         let (mut result, failed) = (work(self), Instant::now());
-        while result.as_ref().is_err_and(|error| !error.contains("AuthorizationFailed")) && failed.elapsed() < RETRY_FOR
-        {
+        while result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Denied) && failed.elapsed() < RETRY_FOR {
             std::thread::sleep(RETRY_AFTER);
             result = self.describe(topics).and_then(|()| work(self));
         }
@@ -132,8 +132,8 @@ impl<'a> Comparison<'a> {
         self.found.notes.extend(gone.map(|name| format!("the source no longer has the topic {name}")));
     }
 
-    fn bounds(&mut self, side: usize, place: &Place) -> Result<Range<i64>, String> {
-        self.clusters[side].bounds(place).map_err(|error| format!("{}: {error}", NAMES[side]))
+    fn bounds(&mut self, side: usize, place: &Place) -> Result<Range<i64>, Error> {
+        self.clusters[side].bounds(place).map_err(|error| error.within(NAMES[side]))
     }
 
     /// Returns the first difference of a partition below `end`.
@@ -142,7 +142,7 @@ impl<'a> Comparison<'a> {
         place: &Place,
         end: i64,
         is_compacted: bool,
-    ) -> Result<Option<(i64, String)>, String> {
+    ) -> Result<Option<(i64, String)>, Error> {
         if self.clusters[0].1.topics.get(&place.0).is_none_or(|it| it.leaders.len() <= place.1.unsigned_abs() as usize)
         {
             return Ok(None);
@@ -175,7 +175,7 @@ impl<'a> Comparison<'a> {
         }))
     }
 
-    fn compare_records(&mut self, [theirs, ours]: &mut [Records; 2]) -> Result<Option<(i64, String)>, String> {
+    fn compare_records(&mut self, [theirs, ours]: &mut [Records; 2]) -> Result<Option<(i64, String)>, Error> {
         loop {
             let pair = [self.next(theirs)?, self.next(ours)?];
             if pair[0] != pair[1] || pair[0].is_none() {
@@ -186,7 +186,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares the last record of each key. A tombstone counts as no record.
-    fn compare_keys(&mut self, both: &mut [Records; 2], end: i64) -> Result<Option<(i64, String)>, String> {
+    fn compare_keys(&mut self, both: &mut [Records; 2], end: i64) -> Result<Option<(i64, String)>, Error> {
         let mut last = HashMap::<u128, [Option<Digest>; 2]>::new();
         for records in both {
             while let Some(record) = self.next(records)? {
@@ -200,7 +200,7 @@ impl<'a> Comparison<'a> {
         Ok(last.into_values().filter_map(|pair| difference(pair.map(|it| it.filter(|it| it.value.is_some())))).min())
     }
 
-    fn next(&mut self, records: &mut Records) -> Result<Option<Digest>, String> {
+    fn next(&mut self, records: &mut Records) -> Result<Option<Digest>, Error> {
         let (before, record) = (records.left.start, records.next(&mut self.clusters[records.side])?);
         if records.left.start > before {
             self.found.offsets.0 += if records.side == 1 { (records.left.start - before).unsigned_abs() } else { 0 };
@@ -209,7 +209,7 @@ impl<'a> Comparison<'a> {
         Ok(record)
     }
 
-    fn audit_schemas(&mut self, end: i64) -> Result<Vec<String>, String> {
+    fn audit_schemas(&mut self, end: i64) -> Result<Vec<String>, Error> {
         let here = &mut self.clusters[1];
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
@@ -218,9 +218,9 @@ impl<'a> Comparison<'a> {
         })
     }
 
-    fn compare_groups(&mut self, scope: &Scope, ignored: &str) -> Result<(), String> {
+    fn compare_groups(&mut self, scope: &Scope, ignored: &str) -> Result<(), Error> {
         let [(source, theirs), (here, ours)] = &mut self.clusters;
-        let failed = |side: usize| move |error: String| format!("{}: {error}", NAMES[side]);
+        let failed = |side: usize| move |error: Error| error.within(NAMES[side]);
         let copied = here.groups(ours, scope, [].into_iter()).map_err(failed(1))?;
         // After a promotion this cluster has groups of its own, which the source may deny.
         let known = copied.keys().map(String::as_str).filter(|_| !self.is_promoted);

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::some_of;
+use crate::client::Error;
 use crate::link::groups::{Group, Groups};
 use crate::link::source::{Layout, Source, shortened};
 use crate::state::link::{Patterns, Review, SCHEMAS, Scope};
@@ -25,7 +26,7 @@ pub(in crate::link) struct Readers {
 }
 
 impl Readers {
-    pub fn find(source: &mut Source, layout: &Layout, scope: &Scope, linked: &Groups) -> Result<Self, String> {
+    pub fn find(source: &mut Source, layout: &Layout, scope: &Scope, linked: &Groups) -> Result<Self, Error> {
         let (others, hides_groups) = (source.other_groups(layout, scope)?, source.denies_group(ANY_GROUP)?);
         let is_plain = |name: &String| name.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it));
         let parts = scope.patterns.groups.split('|').map(|part| part.replace(['\\', '(', ')', '^', '$'], ""));

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kafka_protocol::messages::{ApiKey, DescribeTransactionsRequest, ListTransactionsRequest};
 
 use super::some_of;
-use crate::client::{Client, check, text};
+use crate::client::{Client, Error, check, text};
 use crate::link::source::{Layout, Source};
 use crate::state::Machine;
 use crate::state::link::Review;
@@ -31,16 +31,16 @@ pub(super) fn add(machine: &Machine, source: &mut Source, layout: &Layout, revie
     Ok(())
 }
 
-fn open_topics(client: &mut Client) -> Result<BTreeSet<String>, String> {
+fn open_topics(client: &mut Client) -> Result<BTreeSet<String>, Error> {
     let mut topics = BTreeSet::new();
     if !client.serves(ApiKey::ListTransactions) || !client.serves(ApiKey::DescribeTransactions) {
         return Ok(topics);
     }
-    let listed = client.request(&ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]), 0)?;
+    let listed = client.ask(&ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]), 0)?;
     check(listed.error_code, Some("ListTransactions"))?;
     for part in listed.transaction_states.chunks(IDS_PER_REQUEST) {
         let ids = part.iter().map(|it| it.transactional_id.clone()).collect();
-        let described = client.request(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)?;
+        let described = client.ask(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)?;
         topics.extend(described.transaction_states.iter().flat_map(|it| &it.topics).map(|it| it.topic.to_string()));
     }
     Ok(topics)

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 
 use crate::cli::client::{Client, Sent, refusal};
 use crate::cli::signals::is_interrupted;
-use crate::client::{Options, is_final};
+use crate::client::{Error, ErrorKind, Options};
 
 /// How long a request is repeated.
 pub(super) const RETRY_FOR: Duration = Duration::from_secs(60);
@@ -148,25 +148,28 @@ impl Session {
 
     /// Sends a request without waiting. A failure closes all connections, because others may have unread responses.
     pub fn send<R: Request>(&mut self, node: Node, request: &R, newest: i16) -> Result<Sent, Failure> {
-        let sent = self.client(node).and_then(|client| client.send(request, newest));
+        let sent = self.client(node).and_then(|client| client.send_request(request, newest));
         sent.map_err(|error| self.disconnect(error))
     }
 
     pub fn receive<R: Request>(&mut self, node: Node, sent: Sent) -> Result<R::Response, Failure> {
-        let response = self.client(node).and_then(|client| client.receive::<R>(sent));
+        let response = self.client(node).and_then(|client| client.receive_response::<R>(sent));
         response.map_err(|error| self.disconnect(error))
     }
 
-    fn client(&mut self, node: Node) -> Result<&mut Client, String> {
+    fn client(&mut self, node: Node) -> Result<&mut Client, Error> {
         match &mut self.nodes[node.0] {
             (_, Some(client)) => Ok(client),
             (address, closed) => Ok(closed.insert(Client::connect_with(address, &self.seeds.options)?)),
         }
     }
 
-    fn disconnect(&mut self, error: String) -> Failure {
+    fn disconnect(&mut self, error: Error) -> Failure {
         self.nodes.iter_mut().for_each(|(_, client)| *client = None);
-        if is_final(&error) { Failure::Final(error) } else { Failure::Transient(error) }
+        match error.kind() {
+            ErrorKind::Refused => Failure::Final(error.into()),
+            ErrorKind::Denied | ErrorKind::TooOld | ErrorKind::Other => Failure::Transient(error.into()),
+        }
     }
 
     fn node_at(&mut self, address: String) -> Node {
@@ -182,7 +185,7 @@ impl Session {
 
     fn metadata(&mut self, topics: Vec<&str>) -> Result<MetadataResponse, Failure> {
         let node = self.any_node();
-        let metadata = self.client(node).and_then(|client| client.metadata(Some(topics)));
+        let metadata = self.client(node).and_then(|client| client.ask_metadata(Some(topics)));
         metadata.map_err(|error| self.disconnect(error))
     }
 

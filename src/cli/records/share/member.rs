@@ -108,7 +108,7 @@ impl<'a> Member<'a> {
             .with_max_records(records_max)
             .with_batch_size(records_max)
             .with_topics(if epoch == BEGINS { self.assigned.clone() } else { Vec::new() });
-        let response = self.client.share_fetch(&request).map_err(Failure::Transient)?;
+        let response = self.client.share_fetch(&request).map_err(|error| Failure::Transient(error.into()))?;
         checked(response.error_code, response.error_message.as_deref())?;
         Ok(response.responses)
     }
@@ -155,7 +155,7 @@ impl<'a> Member<'a> {
             .with_member_id(Some(text(&self.id)))
             .with_share_session_epoch(epoch)
             .with_topics(topics);
-        let response = self.client.share_acknowledge(&request).map_err(Failure::Transient)?;
+        let response = self.client.share_acknowledge(&request).map_err(|error| Failure::Transient(error.into()))?;
         checked(response.error_code, response.error_message.as_deref())?;
         let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
         results.try_for_each(|it| checked(it.error_code, it.error_message.as_deref()))
