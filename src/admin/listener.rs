@@ -25,7 +25,7 @@ const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 const HANDSHAKES_MAX: usize = 256;
 /// How long a connection must have been silent before it is closed to make room for a new one.
 const IDLE_MIN: Duration = Duration::from_millis(100);
-/// The same for a connection that may await a response.
+/// How long a connection that may await a response must have been silent before it is closed to make room.
 const AWAITING_MIN: Duration = Duration::from_secs(60);
 /// How long a new connection waits for room, and how often it looks.
 const ROOM_WITHIN: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use crate::config::escape;
 
 /// Characters of a table cell beyond which it is cut. Every topic name fits.
 const CELL_CHARS_MAX: usize = 256;
-/// The same for the last column, which holds lists and explanations and displaces no other.
+/// Characters beyond which a row's last cell is cut. It holds lists and explanations, and displaces no other.
 const LAST_CELL_CHARS_MAX: usize = 2_000;
 /// A wider cell shifts the rest of its own row, and does not widen its column.
 const COLUMN_CHARS_MAX: usize = 100;

@@ -35,7 +35,7 @@ const PORT: u16 = 9092;
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 /// Size limit of a response.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// The same if responses are checked. A Fetch response may have the largest batch on top.
+/// Size limit of a response that is checked. A Fetch response may have the largest batch on top.
 const CHECKED_BYTES_MAX: usize = 32 << 20;
 /// A response that arrives more slowly than this counts as lost.
 const BYTES_PER_SECOND_MIN: usize = 16 << 10;

@@ -152,7 +152,7 @@ pub(crate) const TXN_BYTES_DEFAULT: usize = 8 << 30;
 /// Memory that a node needs for each batch of a logged transaction, whose records are on disk.
 pub(crate) const LOGGED_BATCH_BYTES: usize = 256;
 
-/// The same for each record of a deduplicated topic.
+/// Memory that a node needs for each record that a logged transaction has in a deduplicated topic.
 pub(crate) const LOGGED_KEY_BYTES: usize = 64;
 
 /// That memory for all logged transactions together. One transaction may take half, which is about a million batches.

@@ -67,7 +67,7 @@ impl Port {
         }
     }
 
-    /// Does the same for a connection that [`Port::admit`] had no room for.
+    /// Counts and logs a connection that [`Port::admit`] had no room for, with the limit that it has met.
     pub(crate) fn note_full(self, peer: &dyn Display) {
         let is_at_max = BUDGET.get().is_none_or(|budget| budget.open.lock()[self as usize] >= self.sockets_max());
         self.note_refusal(peer, if is_at_max { "connections of this port" } else { "ulimit -n" });

@@ -28,7 +28,7 @@ pub(crate) struct ResponseSize(Mutex<Option<State>>);
 struct State {
     /// The bytes since the last fetch, and for how long they were underway.
     new: (usize, Duration),
-    /// The same for the measured responses, each of which counts half as much as the next.
+    /// The bytes and the time of the measured responses, each of which counts half as much as the next.
     measured: (usize, Duration),
     largest: usize,
 }

@@ -103,7 +103,7 @@ impl Source {
         Self { options, contacts: bootstrap.clone(), bootstrap, connections: BTreeMap::new() }
     }
 
-    /// Does the same for the link of this node.
+    /// Prepares the connections of this node's link, whose error messages advise the `katomic.link` settings.
     pub(super) fn of_node(source: &LinkSource, timeout: Duration) -> Self {
         let advice = ("katomic.link.security.protocol=SSL or SASL_SSL", "katomic.link.security.protocol");
         Self::new(source, timeout, advice)

@@ -261,7 +261,7 @@ impl Log {
         self.takes_requests().await;
     }
 
-    /// The same for a caller that bounds its own unanswered requests, and so need not wait for the queue of others.
+    /// Waits for room for a proposal, but not for the queue of others. The caller bounds its own unanswered requests.
     pub(crate) async fn takes_requests(&self) {
         self.node.sequencer.admitted().await;
     }

@@ -104,7 +104,7 @@ impl std::ops::Deref for Answered {
     }
 }
 
-/// The same as [`Answered`], with each partition's transactions.
+/// The result of a fetch, which unlike [`Answered`] has each partition's transactions.
 #[derive(Debug)]
 pub(crate) struct Reads {
     pub fetched: Vec<PartitionRead>,
@@ -221,7 +221,7 @@ impl Reader {
         self.look_up_stable(partitions).into_iter().map(|read| read.fetched).collect()
     }
 
-    /// Does the same, with the last stable offsets.
+    /// Returns these partitions' bounds and last stable offsets at one visible index, and checks the offsets.
     pub(crate) fn look_up_stable(&self, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
         let view = View { visible: self.visible(), isolation: Isolation::ReadUncommitted, may_be_ahead: false };
         let bounds_of = |of: &FetchPartition| {

@@ -38,7 +38,7 @@ pub(crate) struct View {
     /// The offset of the next record.
     pub end: i64,
     versions: OrdMap<(Name, i32), Arc<Version>>,
-    /// The same by id and offset. If schemas claim one id, the first wins.
+    /// The versions by id and offset. If schemas claim one id, the first wins.
     pub(super) by_id: ById,
     by_guid: ByGuid,
     /// The subjects that have versions, with the number of live ones.

@@ -119,7 +119,7 @@ pub fn run(config: Config, read: Read) -> Result<(), ServerError> {
     run_from(config, read, protections::Sources::default(), &|_| Ok(()))
 }
 
-/// Does what [`run`] does, and calls `when_locked` with the data directory once no other process can use that.
+/// Runs a node until SIGTERM or SIGINT. Calls `when_locked` with the data directory once no other process can use it.
 pub(crate) fn run_from(
     mut config: Config,
     read: Read,

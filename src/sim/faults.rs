@@ -47,7 +47,7 @@ pub enum Fault {
     Cut(NodeId, NodeId, bool),
     /// Cuts a node off from the other nodes, or lets it back.
     Isolate(NodeId, bool),
-    /// The same for one direction: to the node if the first flag is true, else from it.
+    /// Cuts a node off in one direction, or lets it back: to the node if the first flag is true, else from it.
     OneWay(NodeId, bool, bool),
     /// Resets the connections between a node and its peers.
     ResetLinks(NodeId),

@@ -88,7 +88,7 @@ pub(crate) fn decompress_strictly(batch: &RecordBatch, block_bytes_max: usize) -
     strict_decoder(batch.codec(), batch.bytes().slice(HEADER_BYTES..), block_bytes_max)
 }
 
-/// Does the same for compressed bytes outside a batch.
+/// Returns a stream of compressed bytes outside a batch. It refuses LZ4 frames that consumers cannot read.
 pub(super) fn strict_decoder(codec: i16, frame: Bytes, block_bytes_max: usize) -> io::Result<Box<dyn Read>> {
     const MAGIC: [u8; 4] = 0x184D_2204u32.to_le_bytes();
     const INDEPENDENT_BLOCKS: u8 = 0x20;

@@ -71,7 +71,7 @@ pub(super) fn lags_page(lags: &[(u64, u64)]) -> String {
     family::page(&[family])
 }
 
-/// Renders the same lag in time.
+/// Renders each peer's replication lag in seconds.
 pub(super) fn lag_times_page(lags: &[(u64, Duration)]) -> String {
     let help = "Age of the oldest committed entry that a peer lacks";
     let mut family = Family::gauge("katomic_raft_replication_lag_seconds", help);

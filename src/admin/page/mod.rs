@@ -53,7 +53,7 @@ const ROWS_MAX: usize = 100;
 
 /// Limits how many requests read the state at once, and so the memory and CPU that open pages can take.
 static READERS: Semaphore = Semaphore::const_new(2);
-/// The same for the log. Its readers hang with the disk, which must leave the other views working.
+/// Limits how many requests read the log at once. They hang with the disk, which must leave the other views working.
 static LOG_READERS: Semaphore = Semaphore::const_new(2);
 
 type Reply = (StatusCode, Json<Value>);
@@ -144,7 +144,7 @@ async fn read_blocking(state: AdminState, read: impl FnOnce(&Modules) -> Reply +
     read_in_turn(&READERS, state, read).await
 }
 
-/// Does the same once `readers` has a permit.
+/// Builds a reply on the blocking pool, once `readers` has a permit.
 async fn read_in_turn(
     readers: &'static Semaphore,
     state: AdminState,

@@ -51,7 +51,7 @@ impl Browser {
         self.charge(0)
     }
 
-    /// Does the same for a new request, and counts it as throttled.
+    /// Returns how long a new request must wait for the viewer's quota. If it must, counts it as throttled.
     pub fn throttle_time(&self) -> Option<Duration> {
         let debt = self.debt()?;
         metrics::counter!("katomic_quota_throttled_total", "quota" => QuotaKind::Consume.name()).increment(1);

@@ -127,7 +127,7 @@ impl Access {
         self.allows_in(&self.key, operation, resource)
     }
 
-    /// Does the same for the API that the log is to name.
+    /// Returns whether the operation goes ahead. A denial is counted, and logged under the name of `api`.
     pub fn allows_in(&self, api: &dyn std::fmt::Debug, operation: Operation, resource: Resource<'_>) -> bool {
         static THROTTLE: LogThrottle = LogThrottle::new();
         if self.has(operation, resource) {

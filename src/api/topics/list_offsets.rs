@@ -42,7 +42,7 @@ use crate::types::{LogIndex, Offset, PartitionId, Term, TopicPartition};
 /// Limits the number of concurrent timestamp searches.
 static TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
 
-/// The same for searches that may wait for the store, so that a slow store does not delay the others.
+/// Limits the concurrent searches that may wait for the store, so that a slow store does not delay the others.
 static COLD_TIME_QUERIES: Semaphore = Semaphore::const_new(TIME_QUERIES_MAX);
 
 /// Clients retry without a pause.

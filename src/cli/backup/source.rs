@@ -212,7 +212,7 @@ impl Source {
         })
     }
 
-    /// Does the same, but takes the backup of `cluster` if the flags name several.
+    /// Returns the one backup that the flags name, or that of `cluster` if they name several.
     pub fn find_preferring(&self, runtime: &Runtime, cluster: &str) -> Result<Backup, String> {
         let own = self.find_all(runtime, None)?.into_iter().find(|backup| backup.cluster == cluster);
         own.map_or_else(|| self.find(runtime, None), Ok)

@@ -101,7 +101,7 @@ impl Client {
         Self::leader_within(bootstrap, LEADER_WITHIN)
     }
 
-    /// Does the same with another time limit.
+    /// Connects to the leader. Retries for the time `within`, unless the address, TLS or the login is refused.
     pub(super) fn leader_within(bootstrap: &str, within: Duration) -> Result<Self, String> {
         let (began, mut reported) = (Instant::now(), false);
         loop {
@@ -182,7 +182,7 @@ pub fn offsets(client: &mut Client, topic: &str, partitions: &[i32], of: i64) ->
     offsets_until(client, topic, partitions, (of, End::HighWatermark))
 }
 
-/// Does the same for a log that has this end.
+/// Sends ListOffsets with the timestamp `of`, for logs that end at `end`. Returns each offset or error code.
 pub fn offsets_until(
     client: &mut Client,
     topic: &str,

@@ -46,7 +46,7 @@ pub(in crate::cli) fn create_one(
     create_or_validate(client, name, new, false)
 }
 
-/// Does the same, or with `is_dry` only asks what the result would be.
+/// Creates a topic, or with `is_dry` only validates it. Returns the result with its number of partitions.
 pub(in crate::cli) fn create_or_validate(
     client: &mut Client,
     name: &str,
@@ -107,7 +107,7 @@ pub(in crate::cli) fn alter(
     alter_resource(client, (TOPIC, name), changes, false)
 }
 
-/// Does the same for a resource of any type. With `is_dry`, the changes are only validated.
+/// Changes settings of a resource of any type. With `is_dry`, the changes are only validated.
 pub(in crate::cli) fn alter_resource(
     client: &mut Client,
     (kind, name): (i8, &str),
@@ -132,7 +132,7 @@ pub(in crate::cli) fn settings(client: &mut Client, name: &str) -> Result<Vec<De
     resource_settings(client, (TOPIC, name))
 }
 
-/// Does the same for a resource of any type.
+/// Returns all settings of a resource of any type.
 pub(in crate::cli) fn resource_settings(
     client: &mut Client,
     (kind, name): (i8, &str),

@@ -128,7 +128,7 @@ pub fn consume(at: &str, args: &ConsumeArgs, as_json: bool) -> Result<Output, St
     consume_formatted(at, args, args.decoding.decoder(at, args.share.is_some())?, as_json)
 }
 
-/// Does the same with a given decoder.
+/// Prints records in the format that the arguments choose, decoded by `decoder` if there is one.
 pub(in crate::cli) fn consume_formatted(
     at: &str,
     args: &ConsumeArgs,

@@ -124,7 +124,7 @@ impl Format {
         self.write_decoded(record, &Parts::default(), Seen { number, bounds: [-1; 3] }, out);
     }
 
-    /// Does the same, and says in JSON how the record was decoded.
+    /// Appends a record. In JSON, it also says how the record was decoded.
     pub(super) fn write_decoded(&self, record: &Record<'_>, parts: &Parts, seen: Seen, out: &mut Vec<u8>) {
         match self {
             Self::Json => {

@@ -31,7 +31,7 @@ impl Position {
         self.find_until(client, topic, partitions, End::HighWatermark)
     }
 
-    /// Does the same for a reader that sees the log up to `end`.
+    /// Looks the position up in each of the partitions, for a reader that sees the log up to `end`.
     ///
     /// # Errors
     /// If the broker refuses that for any of the partitions.

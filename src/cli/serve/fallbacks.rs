@@ -38,7 +38,7 @@ pub(super) enum Order {
     /// As in Katomic 0.2: the image's defaults override the files, rpk's variables are not read, and Kafka's names are
     /// translated for each source alone.
     Earlier,
-    /// The same, but the image's Kafka listener overrides nothing.
+    /// As [`Order::Earlier`], except that the image's Kafka listener overrides nothing.
     EarlierButListeners,
 }
 

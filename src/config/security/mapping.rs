@@ -16,7 +16,7 @@ pub(crate) enum Dialect {
     Kafka,
     /// The whole subject is replaced.
     Redpanda,
-    /// The same with Rust's patterns, in which `\w` matches every letter. Katomic 0.1 had that.
+    /// The whole subject is replaced, with Rust's patterns, in which `\w` matches every letter. Katomic 0.1 had that.
     Earlier,
 }
 

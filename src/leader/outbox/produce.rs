@@ -39,7 +39,7 @@ impl Worker {
         self.drop_until_ms = now_ms.saturating_add(self.session_timeout_ms.max(limits::OUTBOX_DROP_MS));
     }
 
-    /// Does the same for a worker that is not armed. One that was notified but has not rewound is notified again.
+    /// Returns whether a worker that is not armed has yet to rewind, and so will repeat what it produces now.
     fn awaits_rewind(&self, now_ms: u64) -> bool {
         let has_rewound = !self.rewound.is_empty() || !self.cleared.is_empty();
         self.taint.is_some() && !has_rewound && now_ms < self.drop_until_ms

@@ -52,7 +52,7 @@ pub(in crate::leader) enum Mode {
 pub(crate) struct StagingStats {
     /// Commits of logged transactions.
     pub logged_commits: u64,
-    /// The same, in the order of [`LoggedReason::NAMES`].
+    /// Commits of logged transactions by reason, in the order of [`LoggedReason::NAMES`].
     pub logged_reasons: [u64; LoggedReason::NAMES.len()],
     /// Transactions moved from memory to the log.
     pub promotions: u64,

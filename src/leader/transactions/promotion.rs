@@ -94,7 +94,7 @@ impl Transactions {
         (self.placement.mode == Mode::Auto && stage.steps.is_none()).then_some(due_ms)
     }
 
-    /// Does the same, but leaves it to the caller to propose the first step.
+    /// Starts to promote an in-memory stage, and returns whether it could. The caller proposes the first step.
     pub(super) fn begin_promotion(&mut self, id: &str) -> bool {
         let Some(transaction) = self.by_id.get_mut(id) else { return false };
         let ready = |stage: &Stage| stage.steps.is_none() && matches!(stage.begin, Begin::Absent | Begin::Applied(_));

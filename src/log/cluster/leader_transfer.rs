@@ -30,7 +30,7 @@ const IN_SYNC_POLL: Duration = Duration::from_millis(50);
 
 /// How long to wait for the new leader's first entry.
 const SERVES_WITHIN: Duration = Duration::from_secs(1);
-/// The same on a node whose disk stalls. It would never see that entry.
+/// How long a node whose disk stalls waits for the new leader's first entry, which it would never see.
 const SERVES_UNSEEN_WITHIN: Duration = Duration::from_millis(100);
 
 /// Why leadership was not transferred.

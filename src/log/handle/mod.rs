@@ -76,17 +76,17 @@ impl Log {
         self.change(Change::Security(change)).await
     }
 
-    /// Does the same for cluster-wide settings.
+    /// Has the leader change cluster-wide settings. After an error, the change may still take effect.
     pub(crate) async fn change_configs(&self, changes: Vec<ConfigChange>) -> Result<(), String> {
         self.change(Change::Configs(changes)).await
     }
 
-    /// Does the same for the link. The cluster must have its feature level.
+    /// Has the leader change the link, which needs its feature level. After an error, the change may still take effect.
     pub(crate) async fn change_link(&self, change: LinkChange) -> Result<(), String> {
         self.change(Change::Link(change)).await
     }
 
-    /// Does the same for the link with this id, from feature level 3 on.
+    /// Has the leader update the link `id`, from feature level 3 on. After an error, the update may still take effect.
     pub(crate) async fn update_link(&self, id: LogIndex, update: LinkUpdate) -> Result<(), String> {
         self.change(Change::LinkUpdate(id, update)).await
     }

@@ -262,7 +262,7 @@ impl Sequencer {
         self.applied_to(&[]);
     }
 
-    /// Does the same for entries that have changed these partitions.
+    /// Delivers the results of applied entries that have changed these partitions. The machine's lock must be free.
     fn applied_to(self: &Arc<Self>, touched: &[TopicPartition]) {
         let mut state = self.state.lock();
         self.event(&mut state, |leader, machine, now| leader.touched(machine, now, touched));

@@ -32,7 +32,7 @@ pub(super) struct Model {
     pub(super) likeness: Box<Likeness>,
     /// The text with every map as `map<,>`, if that is another schema.
     pub(super) with_short_maps: Option<String>,
-    /// The same with the maps after the nested messages.
+    /// The text of `with_short_maps`, with the maps after the nested messages.
     pub(super) with_maps_last: Option<String>,
 }
 

@@ -451,8 +451,8 @@ impl Partition {
         files.segments.get(files.segments.partition_point(|segment| segment.next <= offset)).copied()
     }
 
-    /// Returns the same as [`Partition::segment_from`], or None if the offset's segment was deleted below the log
-    /// start.
+    /// Returns the segment that contains `offset`, or else the first one after it. Returns None if the offset's segment
+    /// was deleted below the log start.
     pub(super) fn segment_to_read(&self, offset: i64) -> Option<Segment> {
         let found = self.segment_from(offset);
         found.filter(|segment| segment.base <= offset || self.tail.lock().log_start(LogIndex(u64::MAX)) <= offset)

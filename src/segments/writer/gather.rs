@@ -32,7 +32,7 @@ struct Run {
 #[derive(Default)]
 pub(super) struct Gathered {
     runs: BTreeMap<TopicPartition, Run>,
-    /// The same partitions, by [`Run::since`].
+    /// The partitions of `runs`, by [`Run::since`].
     by_age: BTreeMap<u64, TopicPartition>,
     /// Those that have reached [`ENOUGH_BYTES`] in this round.
     large: Vec<TopicPartition>,

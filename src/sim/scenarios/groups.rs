@@ -13,7 +13,7 @@ impl Stage {
         self.join_for(conn, group, name, Bytes::new())
     }
 
-    /// The same, with that assignment.
+    /// Joins a group as its only member and leader, with this assignment.
     pub fn join_for(&mut self, conn: ConnId, group: &str, name: &str, assignment: Bytes) -> MemberRef {
         let joined = self.must(conn, join(nobody(group), name));
         let Response::Joined(joined) = joined else { panic!("{joined:?}") };

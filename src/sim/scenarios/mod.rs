@@ -55,12 +55,12 @@ impl Stage {
         Self::staging([Staging::Memory; NODES])
     }
 
-    /// The same, where each node stages in its own way.
+    /// Builds the stage of [`Stage::new`], where each node stages in its own way.
     fn staging(staging: [Staging; NODES]) -> Self {
         Self::build(settings(), staging, None)
     }
 
-    /// The same, where ids that are unused for so long expire.
+    /// Builds the stage of [`Stage::new`], where ids that are unused for `after_ms` expire.
     fn forgetting(after_ms: i64) -> Self {
         let settings = LeaderSettings {
             producer_id_expiration_ms: after_ms,
@@ -74,7 +74,7 @@ impl Stage {
         Self::build_with(settings, &staging, kept_ms, |_| ())
     }
 
-    /// The same with any number of nodes, whose first processes have other options.
+    /// Builds a stage with any number of nodes. `change` edits the options of their first processes.
     fn build_with(
         settings: LeaderSettings,
         staging: &[Staging],

@@ -36,7 +36,7 @@ const OF_TOPIC: [(&str, &str); 12] = [
     ("segment.ms=300", "segment.ms="),
 ];
 
-/// The same for the cluster.
+/// Settings of the cluster, each with what turns it off again.
 const OF_CLUSTER: [(&str, &str); 5] = [
     ("katomic.default.remote.write=true", "katomic.default.remote.write="),
     ("log.local.retention.bytes=0", "log.local.retention.bytes="),
@@ -85,7 +85,7 @@ pub enum Step {
     ReplaceAll,
     /// Kills a node, writes ballast, and replaces the node by one on a slow link.
     Replace(usize),
-    /// The same, but the node returns. Others are restarted once it is in sync.
+    /// Kills a node, writes ballast, and brings the node back on a slow link. Others are restarted once it is in sync.
     ComeBack(usize),
     /// Fills all disks with ballast, and deletes it. The leader has the smallest disk, or else the largest.
     Fill(bool),

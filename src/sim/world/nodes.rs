@@ -121,7 +121,7 @@ impl World {
         self.start_with(node, |_| ());
     }
 
-    /// The same, with other options.
+    /// Starts a node on its disk, unless it runs. `change` edits its options.
     pub fn start_with(&mut self, node: NodeId, change: impl FnOnce(&mut LogOptions)) {
         if self.places[node].node.is_some() {
             return;

@@ -150,7 +150,7 @@ pub struct Report {
     pub lag_records: u64,
     /// The rate of copying.
     pub records_per_second: u64,
-    /// The same in bytes.
+    /// The rate of copying, in bytes.
     pub bytes_per_second: u64,
     /// When the lag will be 0, if it is shrinking.
     pub seconds_left: Option<u64>,

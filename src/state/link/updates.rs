@@ -41,7 +41,7 @@ pub(crate) struct Details {
     pub copies_quotas: bool,
     /// The ACLs and quotas that the link has set. It changes no others.
     pub access: Arc<Security>,
-    /// The same for the settings of each mirror that an operator may set too.
+    /// What the link has set of each mirror's settings that an operator may set too. It changes no others.
     #[serde(deserialize_with = "ordered")]
     pub settings: OrdMap<TopicId, BTreeMap<String, String>>,
     /// The partitions that may have missed a tombstone, each with the entry that last said so.

@@ -92,7 +92,7 @@ impl OffsetsView {
         Some(first).filter(|(_, number)| *number < i64::MAX)
     }
 
-    /// Returns the same of the first record with the greatest timestamp.
+    /// Returns the timestamp and the number of the first record with the greatest timestamp.
     pub fn newest(&self) -> Option<(i64, i64)> {
         let mut newest: Option<(i64, i64)> = None;
         self.visit(0, &mut |record| {
@@ -184,7 +184,7 @@ impl OffsetsView {
         })
     }
 
-    /// Returns the same of all groups' members, whose numbers are below those of the offsets.
+    /// Returns the inherited records of all groups' members, without their numbers, which are below the offsets'.
     fn inherited_members(&self) -> impl Iterator<Item = Record<'_>> {
         let numbering = &self.offsets.numbering;
         let never_numbered = self.groups.iter().filter_map(move |(group, _)| {

@@ -12,7 +12,7 @@ use crate::store::backends::bucket::{Client, Remote, s3 as s3_client};
 /// The status and body for a URL, given the number of earlier requests. `None` never answers.
 pub(super) type Script = fn(&str, usize) -> Option<(u16, &'static str)>;
 
-/// The same for a whole request with its body.
+/// The response to a whole request with its body, given the number of earlier requests. `None` never answers.
 type Handler = dyn Fn(&HttpRequest, usize) -> Option<HttpResponse> + Send + Sync;
 
 #[derive(Clone)]

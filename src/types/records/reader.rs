@@ -44,7 +44,7 @@ pub(crate) fn take_batch(bytes: &mut Bytes) -> Result<Option<RecordBatch>, Strin
     Ok(Some(batch))
 }
 
-/// Does the same for batches that the segments have verified.
+/// Takes the first of some batches that the segments have verified. Returns `None` if no whole batch is left.
 pub(crate) fn take_stored(bytes: &mut Bytes) -> Option<RecordBatch> {
     first_size(bytes).filter(|size| *size >= HEADER_BYTES).map(|size| RecordBatch::stored(bytes.split_to(size)))
 }

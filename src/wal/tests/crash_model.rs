@@ -32,7 +32,7 @@ enum Step {
     FailSync(u32),
     /// Cuts the power after so many changes to the disk from now on, or at once (0).
     Crash(u32),
-    /// The same, and then again during the recovery.
+    /// Cuts the power after so many changes to the disk, and then again during the recovery.
     CrashTwice(u32, u32),
 }
 

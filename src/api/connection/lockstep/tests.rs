@@ -12,7 +12,7 @@ const WORK: Duration = Duration::from_millis(10);
 enum Step {
     /// It is answered with so many bytes; where the fetch is held, after its next commit.
     Answer(usize),
-    /// The same, but it does nothing before the answer is there: a hold runs out.
+    /// It is answered with so many bytes, and does nothing before that: a hold runs out.
     Await(usize),
     /// It works, commits so far beyond the offset that it asked for, and is answered.
     Commit(i64),

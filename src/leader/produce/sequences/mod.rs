@@ -139,7 +139,7 @@ impl Admission {
         known || self.gap_before(machine, at, batch).is_some() || self.beginnings.may_begin(now_ms, at, batch)
     }
 
-    /// Does the same for a transactional batch that is known to be the first in its partition.
+    /// Returns false if a transaction's first batch in a partition must be retried, as an earlier one may be refused.
     pub fn may_begin_staged(&mut self, now_ms: u64, at: TopicPartition, batch: &RecordBatch) -> bool {
         self.beginnings.may_begin(now_ms, at, batch)
     }

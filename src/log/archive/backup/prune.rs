@@ -96,7 +96,7 @@ async fn delete_log(store: &Store, index: u64, deletions: &mut Deletions) -> Res
     Ok(is_done)
 }
 
-/// Does that in one folder. It names each key, because the folder may get new objects.
+/// Deletes a folder's log objects that end at or before `index`. It names each key, as the folder may get new objects.
 async fn delete_log_in(store: &Store, folder: &str, index: u64) -> Result<(), StoreError> {
     let mut objects = store.list(folder).await?;
     objects.retain(|object| LogKey::owning(&object.key).is_some_and(|key| key.last <= index));

@@ -31,7 +31,7 @@ const TROUBLE_MS: u64 = 4_000;
 /// How long everything may take to end once nothing goes wrong any more.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 
-/// The same, where it is known already that something is wrong.
+/// How long everything may take to end where it is known already that something is wrong.
 const BROKEN_ENDS_WITHIN: Duration = Duration::from_millis(500);
 
 /// A machine that stood still for longer than an election takes proves nothing where something only came to no end.
