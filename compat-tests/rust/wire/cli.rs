@@ -13,7 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use serde_json::{Value, json};
 
 use super::client::{batch, fresh};
-use super::harness::{Broker, Cluster, Node, Output, found, katomic, until};
+use super::harness::{BUILT_BINARY, Broker, Cluster, Node, Output, found, katomic, until};
 use super::requests::text;
 use super::transactions::Producer;
 
@@ -126,6 +126,18 @@ fn a_non_boolean_bypass_fsync_value_fails_startup() {
         let Output { code, err, .. } = failed_start("KATOMIC_UNSAFE_BYPASS_FSYNC", value);
         assert!(code == Some(2) && err.contains("KATOMIC_UNSAFE_BYPASS_FSYNC take true or false"), "{value}: {err}");
     }
+}
+
+#[test]
+fn only_an_unoptimised_node_warns_of_its_build_and_only_once() {
+    let Some(broker) = Broker::own(&[]) else { return };
+    // Cargo's directory names the profile. `fast` has debug assertions too, but is optimised.
+    let is_unoptimised = BUILT_BINARY.ends_with("/debug/katomic");
+    let log = broker.log();
+    let warnings: Vec<&str> = log.lines().filter(|line| line.contains("unoptimised build")).collect();
+    assert_eq!(warnings.len(), usize::from(is_unoptimised), "{log}");
+    let words = ["WARN", "measuring", "production", "without --debug"];
+    assert!(warnings.iter().all(|line| words.iter().all(|word| line.contains(word))), "{log}");
 }
 
 #[test]

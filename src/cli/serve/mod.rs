@@ -264,6 +264,12 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
         }
         return ExitCode::from(2);
     }
+    if cfg!(unoptimised) {
+        tracing::warn!(
+            optimised_build = "cargo install --locked --path . (without --debug), or cargo build --release",
+            "this is an unoptimised build; do not use it for measuring or in production"
+        );
+    }
     warn_of_unused(ignored, &resolved);
     if args.is_start {
         super::rpk::note_listeners(&resolved.args.kafka_addr, &resolved.args.schema_registry_addr);
