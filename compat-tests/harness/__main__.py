@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from .discovery import pytest_files
 from .plugin import sizes_of
 from .processes import ROOT, run
 from .stages import TIERS, Stage, Stages
@@ -85,8 +86,9 @@ def main() -> int:
     if options.only and os.getenv("KATOMIC_BIN"):
         common.append(f"--binary={os.path.abspath(os.environ['KATOMIC_BIN'])}")
     os.chdir(options.root)
+    files = [str(file) for file in pytest_files(Path.cwd())]
     with contextlib.redirect_stdout(io.StringIO()) as output:
-        if pytest.main([*common, "--collect-only", "-qq", "-k", options.k], [stages]):
+        if pytest.main([*common, "--collect-only", "-qq", "-k", options.k, *files], [stages]):
             sys.exit(output.getvalue())
     chosen = choose(options, stages)
     if options.list:

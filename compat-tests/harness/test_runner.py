@@ -1,15 +1,20 @@
-"""Tests how stages are selected, reported and resumed, and how tests get their ports."""
+"""Tests how test files are found, how stages are selected, reported and resumed, and how tests get ports."""
 
 import os
 import re
 import sys
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from subprocess import CompletedProcess
 
 from harness import ROOT, attempt
 from harness.case import PORTS
+from harness.discovery import RUN_BY_SCRIPT, all_test_files, is_test_file
 from pytest import fixture, mark
 
 pytestmark = [mark.stage("runner"), mark.gate]
+Runner = Callable[[str], CompletedProcess[str]]
 STAGES = """
 from harness import shell
 from harness.plugin import stage
@@ -39,6 +44,33 @@ def runner(tmp_path):
     (tmp_path / "scripts/own/test_stages.py").write_text(STAGES)
     variables = os.environ | {"HERE": str(tmp_path), "CARGO_TARGET_DIR": str(tmp_path)}
     return lambda flags: attempt(ROOT / "scripts/test.sh", "--root", tmp_path, *flags.split(), env=variables)
+
+
+def test_a_file_in_a_new_folder_joins_its_stage_or_stops_the_run(runner: Runner, tmp_path: Path) -> None:
+    file = tmp_path / "compat-tests/new/folder/test_new.py"
+    file.parent.mkdir(parents=True)
+    file.write_text("from pytest import mark\n@mark.stage('new')\n@mark.gate\ndef test(): pass\n")
+    assert re.search("^gate +new", runner("--list").stdout, re.MULTILINE)
+    file.write_text("def test(): pass\n")
+    run = runner("--list")
+    assert run.returncode and "new/folder/test_new.py::test needs the marker `stage`" in run.stderr, run
+
+
+def test_no_test_file_lies_outside_the_folders_that_are_searched() -> None:
+    listed = attempt("git", "ls-files", "-z", cwd=ROOT)
+    assert listed.returncode == 0, listed
+    tracked = {file for file in map(Path, listed.stdout.split("\0")) if is_test_file(file) and (ROOT / file).exists()}
+    assert tracked and tracked - set(all_test_files(ROOT)) == set(), "move these into compat-tests"
+
+
+def test_every_file_that_pytest_does_not_collect_is_run_by_its_script() -> None:
+    files = [file for file in all_test_files(ROOT) if str(file.parent) in RUN_BY_SCRIPT]
+    assert {str(file.parent) for file in files} == set(RUN_BY_SCRIPT)
+    for file in files:
+        script = RUN_BY_SCRIPT[str(file.parent)]
+        # `pytest_suite` runs a whole folder, and unittest only the modules that it is given.
+        runs_it = rf"^pytest_suite |-m unittest .*\b{file.stem}\b"
+        assert re.search(runs_it, (ROOT / script).read_text(), re.MULTILINE), f"{script} does not run {file}"
 
 
 def test_a_run_goes_on_after_a_failure_and_ends_with_one_table(runner, tmp_path):
