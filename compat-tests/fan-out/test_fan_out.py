@@ -8,8 +8,8 @@ import time
 
 from fan_readers import MOVABLE, OLD, Readers, begin, delivered_bytes
 from fan_topics import RECORD_BYTES, Topic
-from fan_wire import commits_behind_fetches
 from harness import Cluster, request, say, until
+from harness.wire import commits_behind_fetches
 from pytest import mark
 
 pytestmark = [

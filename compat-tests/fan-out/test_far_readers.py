@@ -8,9 +8,9 @@ import time
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from fan_readers import Readers, begin
 from fan_topics import RECORD_BYTES, Topic
-from fan_wire import slowly_read_sizes
 from harness import say
 from harness.measuring import paired, show
+from harness.wire import slowly_read_sizes
 from pytest import mark, param
 from test_fan_out import RACKS, assert_undisturbed, await_each, await_progress, followers, moves, start, total
 

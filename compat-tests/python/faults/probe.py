@@ -7,12 +7,12 @@ silent node delays the first write that can succeed. The writes go into a histor
 import collections
 import contextlib
 import pathlib
-import socket
 import struct
 import threading
 import time
 from collections.abc import Iterator
 
+from harness.wire import Closed, Connection
 from kafka.errors import for_code
 from kafka.record.default_records import DefaultRecordBatchBuilder
 from progress import Ack
@@ -24,37 +24,11 @@ CONNECT_TIMEOUT_SECONDS = 2.0
 TIMEOUT_SECONDS = 5.0
 
 
-def string(text: str) -> bytes:
-    """Encodes a string of the Kafka protocol."""
-    return struct.pack(">h", len(text)) + text.encode()
-
-
 def record_batch(value: str) -> bytes:
     """Encodes an uncompressed batch of one record, without a producer id."""
     builder = DefaultRecordBatchBuilder(2, 0, False, -1, -1, -1, batch_size=1024)
     builder.append(0, int(time.time() * 1000), None, value.encode(), [])
     return bytes(builder.build())
-
-
-def produce(connection: socket.socket, value: str, timeout: float) -> tuple[int, int]:
-    """Sends one Produce v7 request with acks=all, and returns the error code and the offset."""
-    batch = record_batch(value)
-    request = b"".join(
-        [
-            struct.pack(">hhi", 0, 7, 1) + string("faults-probe"),
-            struct.pack(">hhi", -1, -1, int(timeout * 1000)),
-            struct.pack(">i", 1) + string(TOPIC),
-            struct.pack(">iii", 1, PARTITION, len(batch)) + batch,
-        ]
-    )
-    connection.settimeout(timeout)
-    connection.sendall(struct.pack(">i", len(request)) + request)
-    with connection.makefile("rb") as stream:
-        (size,) = struct.unpack(">i", stream.read(4))
-        response = stream.read(size)
-    # Skips the correlation id, the topic count, the topic, the partition count and the partition.
-    error, offset = struct.unpack_from(">hq", response, 8 + len(string(TOPIC)) + 8)
-    return error, offset
 
 
 class Probe:
@@ -114,17 +88,19 @@ class Probe:
                 continue
             instance += 1
             try:
-                with socket.create_connection(address, CONNECT_TIMEOUT_SECONDS) as connection:
+                with Connection(address, "faults-probe", seconds=CONNECT_TIMEOUT_SECONDS) as connection:
                     self._write_until_error(node, instance, connection)
-            except (OSError, struct.error) as error:
-                self._count_error(node, type(error).__name__ if isinstance(error, OSError) else "connection closed")
+            except (Closed, struct.error):
+                self._count_error(node, "connection closed")
+            except OSError as error:
+                self._count_error(node, type(error).__name__)
 
-    def _write_until_error(self, node: int, instance: int, connection: socket.socket) -> None:
+    def _write_until_error(self, node: int, instance: int, connection: Connection) -> None:
         name, number = f"probe{node}", 0
         while not self._paused:
             value, sent = f"{name}.{instance}|{number}", time.monotonic()
             self._record("send", name, TOPIC, PARTITION, value)
-            error, offset = produce(connection, value, self.timeout)
+            error, offset = connection.produce(TOPIC, PARTITION, record_batch(value), self.timeout)
             if error:
                 self._count_error(node, for_code(error).__name__)
                 return

@@ -16,6 +16,7 @@ import nodes
 import probe
 import progress
 from drive_lasting import step_seconds
+from harness.wire import string
 from kafka.record.default_records import DefaultRecordBatch
 from lasting import LastingNemesis, Violation
 from nemesis import Nemesis
@@ -184,7 +185,7 @@ class Probing(unittest.TestCase):
                         while size := stream.read(4):
                             stream.read(int.from_bytes(size))
                             if error is not None:
-                                body = struct.pack(">ii", 1, 1) + probe.string(probe.TOPIC)
+                                body = struct.pack(">ii", 1, 1) + string(probe.TOPIC)
                                 body += struct.pack(">iihqqqi", 1, 0, error, 42, -1, 0, 0)
                                 connection.sendall(struct.pack(">i", len(body)) + body)
 

@@ -1,7 +1,6 @@
 """Follows "Turn it on in a running cluster" of docs/security.md, steps 2 to 5, under load."""
 
-import wire
-from harness import Case, Failure, addresses, attempt, expect, request, run, say
+from harness import Case, Failure, addresses, attempt, expect, request, run, say, wire
 from harness.certificates import RSA, issue
 from load import PARTITIONS, TOPIC, Load, secured_client
 from pytest import mark
