@@ -1,0 +1,219 @@
+"""Relays a table of Debian's PostgreSQL with docs/examples/python/table_relay.py, through faults on both sides."""
+
+import os
+import re
+import signal
+import sys
+from pathlib import Path
+
+import psycopg
+from confluent_kafka import OFFSET_BEGINNING, TopicPartition
+from console_blocks import play
+from example_shop import EXAMPLES, Shop
+from harness import HOST, ROOT, Cluster, Failure, expect, until
+from postgres import ROLE, start_postgres
+from pytest import mark, raises
+
+pytestmark = [mark.stage("outbox-table"), mark.extended, mark.needs("postgresql")]
+
+RELAY = EXAMPLES / "python/table_relay.py"
+PARTITIONS = 2
+# The sessions that have asked for the relay's lock, and do not have it.
+WAITING = """SELECT pid FROM pg_stat_activity WHERE state = 'idle' AND query LIKE 'SELECT pg_try_advisory_lock%'
+             EXCEPT SELECT pid FROM pg_locks WHERE locktype = 'advisory'"""
+
+
+def database_variables(case):
+    (port,) = case.ports()
+    start_postgres(case, port)
+    return {"PGHOST": HOST, "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "postgres"}
+
+
+class Outbox(Shop):
+    """`sent` has the rows that were committed, in that order."""
+
+    def __init__(self, case, nodes=1):
+        self.cluster = Cluster(case, nodes, [f"num.partitions={PARTITIONS}"]).start()
+        super().__init__(case, "python", self.cluster.bootstrap)
+        self.variables |= database_variables(case) | {"PYTHONPATH": str(RELAY.parent)}
+        self.command, self.rows, case.patience = [sys.executable, RELAY], 0, 60
+        self.cluster.cli("topic", "create", "invoices", "shipments", "outbox-receipts")
+        self.sql(RELAY.with_suffix(".sql").read_text())
+
+    def connect(self):
+        def attempt():
+            return psycopg.connect(host=HOST, port=self.variables["PGPORT"], user=ROLE, dbname="postgres")
+
+        return until("PostgreSQL", attempt, ignore=(psycopg.OperationalError,))
+
+    def sql(self, statement):
+        with self.connect() as database:
+            database.autocommit = True
+            cursor = database.execute(statement)
+            return cursor.fetchall() if cursor.description else None
+
+    def insert(self, database, count=1, key=""):
+        rows = [(key or f"customer {n % 7}", f"order {n}") for n in range(self.rows, self.rows + count)]
+        database.cursor().executemany("INSERT INTO outbox (key, value) VALUES (%s, %s)", rows)
+        self.rows += count
+        return rows
+
+    def add(self, count=10):
+        with self.connect() as database:
+            database.execute("SET synchronous_commit = on")
+            self.sent += self.insert(database, count)
+
+    def rigged(self, *faults):
+        return self.start(command=[sys.executable, "-B", Path(__file__).with_name("rigged_relay.py"), *faults])
+
+    def frozen_at(self, step, *faults):
+        """Adds rows, and returns a new relay that has stopped at a step of sending them."""
+        self.add()
+        relay = self.rigged(step, *faults)
+        status = Path(f"/proc/{relay.child.pid}/status")
+        self.case.wait(f"the relay to freeze at `{step}`", lambda: "(stopped)" in status.read_text(), 0.02)
+        return relay
+
+    def end_the_lock(self):
+        assert self.sql("SELECT pg_terminate_backend(pid, 10000) FROM pg_locks WHERE locktype = 'advisory'")
+
+    def crash_postgres(self):
+        """After the kill of one of its processes, the server ends all others, and recovers from its log."""
+        with raises(psycopg.OperationalError), self.connect() as witness, self.connect() as victim:
+            os.kill(victim.info.backend_pid, signal.SIGKILL)
+            witness.execute("SELECT pg_sleep(60)")
+
+    def drain(self):
+        """Adds a last row, and waits until it has left the table."""
+        self.add(1)
+        last = f"SELECT 1 FROM outbox WHERE value = '{self.sent[-1][1]}'"
+        self.case.wait("the last row to be relayed", lambda: not self.sql(last), 0.05)
+
+    def records(self, topic):
+        found, ended = [], set()
+        with self.consumer() as consumer:
+            consumer.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in range(PARTITIONS)])
+            while len(ended) < PARTITIONS:
+                record = consumer.poll(60)
+                assert record is not None, f"{topic} could not be read to its end"
+                if record.error() is None:
+                    found.append((record.key().decode(), record.value().decode()))
+                elif record.error().name() == "_PARTITION_EOF":
+                    ended.add(record.partition())
+        return found
+
+    def verify(self):
+        """Each committed row is in both topics once, each key is in order, and the table is empty."""
+        self.drain()
+        for topic, prefix in ("invoices", "invoice for "), ("shipments", "parcel for "):
+            found, wanted = self.records(topic), [(key, prefix + value) for key, value in self.sent]
+            expect(f"missing in {topic}", set(wanted) - set(found), set())
+            expect(f"{topic} by key", sorted(found, key=lambda it: it[0]), sorted(wanted, key=lambda it: it[0]))
+        expect("rows in the table", self.sql("SELECT id FROM outbox"), [])
+
+
+def commit_late(outbox):
+    with outbox.connect() as late, outbox.connect() as undone:
+        rows = outbox.insert(late, key="late")
+        outbox.insert(undone, key="undone")
+        outbox.add(250)
+        outbox.drain()
+        undone.rollback()
+    outbox.sent += rows
+    outbox.verify()
+
+
+def test_a_late_commit_is_relayed_and_a_cursor_misses_it(case):
+    outbox = Outbox(case)
+    relay = outbox.start()
+    commit_late(outbox)
+    outbox.kill(relay)
+    outbox.rigged("cursor")
+    with raises(Failure, match=r"missing in invoices: \{\('late', 'invoice for order \d+'\)\}"):
+        commit_late(outbox)
+
+
+def test_rows_are_relayed_once_through_kills_of_the_relay_the_leader_and_postgresql(case):
+    outbox = Outbox(case, nodes=3)
+    # The relay must not rely on the server's default.
+    outbox.sql("ALTER DATABASE postgres SET synchronous_commit = off")
+    outbox.sql("ALTER SYSTEM SET wal_writer_delay = '10s'")
+    outbox.sql("SELECT pg_reload_conf()")
+    for step in "marked", "committed", "sent", "committed":
+        outbox.kill(outbox.frozen_at(step))
+    for fault in "request-lost", "reply-lost":
+        outbox.add()
+        relay = outbox.rigged(fault)
+        case.wait(fault, lambda it=relay: it.lines("-lost"), 0.05)
+        outbox.drain()
+        outbox.kill(relay)
+    # With the leader's kill: a relay that goes on to commit, and a successor that needs the receipt.
+    for step in "sent", "committed":
+        relay = outbox.frozen_at(step)
+        outbox.cluster.leader().kill()
+        if step == "committed":
+            outbox.kill(relay)
+            relay = outbox.start()
+        relay.child.send_signal(signal.SIGCONT)
+        outbox.drain()
+        outbox.kill(relay)
+        outbox.cluster.start()
+    relay = outbox.frozen_at("committed")
+    outbox.crash_postgres()
+    relay.child.send_signal(signal.SIGCONT)
+    outbox.verify()
+
+
+def test_a_second_relay_waits_and_a_replaced_one_repeats_nothing(case):
+    outbox = Outbox(case)
+    for step in "locked", "marked", "sent", "committed":
+        # Once, the server ends the frozen relay's session by itself.
+        times_out = step == "sent"
+        first = outbox.frozen_at(step, "impatient" if times_out else "")
+        second = outbox.start()
+        if not times_out:
+            case.wait("the second relay to be refused the lock", lambda: outbox.sql(WAITING), 0.05)
+            outbox.end_the_lock()
+        outbox.drain()
+        first.child.send_signal(signal.SIGCONT)
+        case.wait("the first relay to notice", lambda it=first: it.lines("starting again: "), 0.05)
+        outbox.drain()
+        outbox.kill(first)
+        outbox.kill(second)
+    outbox.start()
+    outbox.verify()
+
+
+def test_the_relay_stops_at_a_refused_row_and_without_a_receipt(case):
+    outbox = Outbox(case)
+    outbox.cluster.cli("topic", "config", "shipments", "max.message.bytes=10000")
+    # The client refuses the first size, and the broker the second, for only one of the topics.
+    outbox.add(3)
+    for size in 2_000_000, 20_000:
+        outbox.sql(f"UPDATE outbox SET value = repeat('x', {size}) WHERE id = 2")
+        words = outbox.last_words(outbox.start())
+        assert "bytes and the id 2\n" in words and "too large" in words
+    assert not outbox.records("invoices")
+    outbox.sql("DELETE FROM outbox WHERE id = 2")
+    del outbox.sent[1]
+
+    # Deleting the group stands for the expiry of its offsets. An idle relay renews them, and a stopped one cannot.
+    def receipt():
+        return "outbox-receipts" in outbox.cluster.cli("group", "describe", "outbox-relay")
+
+    relay = outbox.rigged()
+    outbox.drain()
+    outbox.cluster.cli("group", "delete", "outbox-relay")
+    until("a new receipt", receipt, ignore=(Failure,))
+    outbox.kill(relay)
+    outbox.kill(outbox.frozen_at("committed"))
+    outbox.cluster.cli("group", "delete", "outbox-relay")
+    assert "the receipt is gone" in outbox.last_words(outbox.start())
+    outbox.sql("DELETE FROM outbox WHERE batch IS NOT NULL")
+    outbox.start()
+    outbox.verify()
+
+
+def test_the_manuals_commands_print_what_it_shows(case):
+    (block,) = re.findall(r"```console\n(\$ psql .*?)```", (ROOT / "docs/outbox.md").read_text(), re.DOTALL)
+    play(case, [("", block)], database_variables(case))
