@@ -38,7 +38,7 @@ def test_every_worker_in_the_manual_is_an_excerpt_of_a_linked_example():
             linked = [source for source in SOURCES.values() if f"{source})" in text]
             assert any(is_excerpt(textwrap.dedent(block), source) for source in linked), f"{page}:\n{block}"
             showing.add(page.name)
-    assert showing >= {"README.md", "queues.md"}
+    assert showing >= {"outbox.md", "queues.md"}
 
 
 @mark.stage("examples")

@@ -1,6 +1,6 @@
 """Follows records through the status page in Chromium.
 
-`--size pictures=DIR` keeps the screenshots, and `--size update=yes` remakes the one in the README.
+`--size pictures=DIR` keeps the screenshots, and `--size update=yes` remakes the one in docs/status-page.md.
 """
 
 import json
