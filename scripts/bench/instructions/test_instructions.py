@@ -1,7 +1,8 @@
-"""Runs one node under callgrind, and compares its instructions per operation with the stored counts.
+"""Runs nodes under callgrind, and compares their instructions per operation with the stored counts.
 
-The client sends one request at a time, so the node does the same work however fast the machine is. Timers and
-thread switches add a little to that, so the lowest count of several trials is taken.
+A single node gets one request at a time, so it does the same work however fast the machine is. Timers and thread
+switches add a little to that, so the lowest count of several trials is taken. In a cluster, ten producers share syncs
+and messages as their timing allows, so those counts have a wider bound.
 """
 
 import json
@@ -12,11 +13,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from harness import Node, run
+from harness import Cluster, Node, run
 from pytest import approx, mark
 
 EXPECTED = Path(__file__).with_name("expected.json")
-BOUND = 0.05
+BOUND, CLUSTER_BOUND = 0.05, 0.10
 TRIALS, WRITES = 6, 150
 # The fetches read all that the produce trials wrote.
 OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
@@ -27,6 +28,13 @@ VALUE = bytes(range(256)) * 2
 TIMEOUT = 60
 # Callgrind counts each byte of a `rep movsb` as an instruction, so the C library must copy with vector instructions.
 TUNABLES = "glibc.cpu.x86_rep_movsb_threshold=0x7fffffff:glibc.cpu.x86_rep_stosb_threshold=0x7fffffff"
+
+SETTINGS = [
+    "katomic.threads.network=1",
+    "katomic.checkpoint.interval.ms=3600000",
+    "katomic.raft.heartbeat.interval.ms=250",
+    "katomic.raft.election.timeout.ms=1000",
+]
 
 
 class Client:
@@ -78,37 +86,61 @@ class Client:
         consumer.close()
 
 
-def start(case, *settings: str) -> Node:
+def under_callgrind(case, nodes: list[Node]) -> None:
     # Reading the debug information would take longer than the run.
     run("strip", "--wildcard", "--keep-symbol=*CommitRing*_apply*", "-o", "katomic", case.binary)
-    node = Node(case, ["katomic.threads.network=1", "katomic.checkpoint.interval.ms=3600000", *settings])
-    node.settings += ["katomic.raft.heartbeat.interval.ms=250", "katomic.raft.election.timeout.ms=1000"]
-    node.program = ["valgrind", "-q", "--tool=callgrind", "--callgrind-out-file=counts", "--fair-sched=yes"]
-    node.program += ["--compress-strings=no", f"--vgdb-prefix={case.home}/vgdb", "./katomic"]
-    node.variables = {"GLIBC_TUNABLES": TUNABLES}
+    for node in nodes:
+        node.program = ["valgrind", "-q", "--tool=callgrind", "--callgrind-out-file=counts-%p", "--fair-sched=yes"]
+        node.program += ["--compress-strings=no", f"--vgdb-prefix={case.home}/vgdb", "./katomic"]
+        node.variables = {"GLIBC_TUNABLES": TUNABLES}
+
+
+def start(case, *settings: str) -> Node:
+    node = Node(case, [*SETTINGS, *settings])
+    under_callgrind(case, [node])
     node.start().cli("topic", "create", "plain", "transactions", "--partitions", 1)
     return node
 
 
-def count(pid: int, folder: Path, work: Callable[[int], None]) -> tuple[int, int, int]:
+def control(node: Node, command: str) -> None:
+    run("vgdb", f"--vgdb-prefix={node.case.home}/vgdb", f"--pid={node.pid}", command)
+
+
+def dump(node: Node) -> tuple[int, str]:
+    """Returns the node's instructions since they were set to zero, and their profile."""
+    control(node, "dump")
+    newest = max(node.case.home.glob(f"counts-{node.pid}.*"), key=lambda file: int(file.suffix[1:]))
+    profile = newest.read_text()
+    total = re.search(r"^totals: (\d+)", profile, re.MULTILINE)
+    assert total, f"{newest} has no total"
+    return int(total[1]), profile
+
+
+def count(node: Node, work: Callable[[int], None]) -> tuple[int, int, int]:
     """Returns the node's instructions for each operation: all, and the commit ring's before and after apply."""
-    vgdb = ["vgdb", f"--vgdb-prefix={folder}/vgdb", f"--pid={pid}"]
-    run(*vgdb, "zero")
+    control(node, "zero")
     operations = OPERATIONS[work.__name__]
     work(operations)
     # The segment writer is part of the cost. It waits 50 ms for more batches.
     time.sleep(0.1)
-    run(*vgdb, "dump")
-    newest = max(folder.glob("counts.*"), key=lambda file: int(file.suffix[1:]))
-    profile = newest.read_text()
-    total = re.search(r"^totals: (\d+)", profile, re.MULTILINE)
-    assert total, f"{newest} has no total"
+    total, profile = dump(node)
 
     def inclusive(method: str) -> int:
         calls = re.findall(rf"^cfn=.*CommitRing.*{method}[^'\n]*\ncalls=.*\n\S+ (\d+)", profile, re.MULTILINE)
         return sum(map(int, calls)) // operations
 
-    return int(total[1]) // operations, inclusive("before_apply"), inclusive("after_apply")
+    return total // operations, inclusive("before_apply"), inclusive("after_apply")
+
+
+def compare(counts: dict[str, int], bound: float, update: str) -> None:
+    print(counts)
+    stored = json.loads(EXPECTED.read_text())
+    of_machine = stored.setdefault(platform.machine(), {})
+    if update == "yes":
+        of_machine.update(counts)
+        EXPECTED.write_text(json.dumps(stored, indent=2) + "\n")
+    expected = approx({name: of_machine.get(name, 0) for name in counts}, rel=bound)
+    assert counts == expected, "if the change is intended, store it with --size update=yes"
 
 
 @mark.stage("instructions", update="no")
@@ -118,15 +150,34 @@ def count(pid: int, folder: Path, work: Callable[[int], None]) -> tuple[int, int
 @mark.needs("valgrind")
 def test_each_count_is_near_the_stored_one(case, size):
     node = start(case)
-    client, stored = Client(node.kafka), json.loads(EXPECTED.read_text())
+    client = Client(node.kafka)
     works = (client.produce, client.transaction, client.fetch)
-    counts = {work.__name__: min(count(node.pid, case.home, work)[0] for _ in range(TRIALS)) for work in works}
-    print(counts)
-    if size.update == "yes":
-        stored[platform.machine()] = counts
-        EXPECTED.write_text(json.dumps(stored, indent=2) + "\n")
-    expected = approx(stored.get(platform.machine(), {}), rel=BOUND)
-    assert counts == expected, "if the change is intended, store it with --size update=yes"
+    compare({work.__name__: min(count(node, work)[0] for _ in range(TRIALS)) for work in works}, BOUND, size.update)
+
+
+@mark.stage("instructions", update="no")
+@mark.extended
+@mark.alone
+@mark.profile("release")
+@mark.needs("valgrind")
+def test_the_counts_of_ten_producers_are_near_the_stored_ones(case, size):
+    # Callgrind slows a node so much that it would be unfit to lead.
+    cluster = Cluster(case, settings=[*SETTINGS, "katomic.leader.handover.enable=false"])
+    counted = dict(zip(("ten_producers_leader", "ten_producers_follower"), cluster.nodes, strict=False))
+    under_callgrind(case, list(counted.values()))
+    cluster.start().transfer(cluster.nodes[0])
+    cluster.await_standby()
+
+    def trial() -> dict[str, int]:
+        for node in counted.values():
+            control(node, "zero")
+        report = json.loads(cluster.cli("bench", "--transactions", "--clients", 10, "--seconds", 8, "--warmup", 0, "-J"))
+        return {name: dump(node)[0] // report["brokers"][0]["committed"] for name, node in counted.items()}
+
+    trials = [trial() for _ in range(3)]
+    print(trials)
+    assert cluster.leader() is cluster.nodes[0]
+    compare({name: min(counts[name] for counts in trials) for name in counted}, CLUSTER_BOUND, size.update)
 
 
 @mark.stage("ring-instructions")
@@ -138,7 +189,7 @@ def test_the_commit_ring_takes_a_small_share(case):
     node = start(case, "katomic.page.records=true")
     client = Client(node.kafka)
     for work in (client.produce, client.fan_out):
-        total, before, after = min(count(node.pid, case.home, work) for _ in range(2))
+        total, before, after = min(count(node, work) for _ in range(2))
         print(f"{work.__name__}: the ring takes {before + after} of {total} instructions")
         assert min(before, after) > 0, "the profile lacks a method of the ring"
         assert before + after <= RING_SHARES[work.__name__] * total
