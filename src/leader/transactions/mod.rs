@@ -8,6 +8,7 @@
 pub(super) mod aborts;
 mod adds;
 mod begin;
+mod by_id;
 pub(super) mod connections;
 pub mod describe;
 mod end_txn;
@@ -37,6 +38,7 @@ use super::{EventContext, StagingSettings, Ticket};
 use crate::state::transactions::TransactionalId;
 use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal, TopicPartition};
 use aborts::Aborts;
+use by_id::ById;
 use connections::{Class, Newest};
 use handover::HandoverState;
 use placement::{Activity, Placement, StagingStats};
@@ -134,8 +136,7 @@ impl Transaction {
 /// The fields from `staging` on outlast the term.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// By transactional id.
-    by_id: BTreeMap<Arc<str>, Transaction>,
+    by_id: ById<Transaction>,
     /// The ids that have a stage, live or aborted.
     staged: BTreeSet<Arc<str>>,
     /// Live stages by order of opening.
@@ -193,7 +194,7 @@ impl Transactions {
 
     /// Returns the ids that have a stage.
     fn staged(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
-        self.staged.iter().filter_map(|id| self.by_id.get_key_value(id))
+        self.staged.iter().filter_map(|id| Some((id, self.by_id.get(id)?)))
     }
 
     /// Returns the number for a new stage.
@@ -204,7 +205,7 @@ impl Transactions {
 
     /// Returns the id's state, creating it if necessary.
     fn entry(&mut self, id: &Arc<str>) -> &mut Transaction {
-        self.by_id.entry(id.clone()).or_default()
+        self.by_id.or_default(id)
     }
 
     /// Returns the id's stage, if it may still commit.
