@@ -25,6 +25,7 @@ use crate::leader::request::{
 };
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel, TxnBegin};
+use crate::state::transactions::TransactionalId;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal, SentKeys, TopicPartition};
 
 /// Produce up to this version is TV1 (KIP-890).
@@ -145,7 +146,8 @@ impl TransactionHandler<'_> {
         request: Produce,
     ) {
         let tv1 = request.version <= PRODUCE_TV1_MAX;
-        let validate = |(_, batch): &(TopicPartition, RecordBatch)| validate_batch(cx.machine, id, batch);
+        let state = cx.machine.transactions().get(id);
+        let validate = |(_, batch): &(TopicPartition, RecordBatch)| validate_batch(cx.machine, id, state, batch);
         let validated: Vec<Result<ProducerIdAndEpoch, Refusal>> = request.batches.iter().map(validate).collect();
         self.stats.count_fenced(validated.iter());
         let Some(producer) = validated.iter().find_map(|part| part.ok()) else {
@@ -293,9 +295,9 @@ impl TransactionHandler<'_> {
     /// Opens a stage for a validated request, unless one is open. Any TV1 request makes it a TV1 transaction, and one
     /// that appends makes it a logged one.
     fn open_stage(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, txn_caller: TxnCaller) -> Result<(), Refusal> {
-        let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
         let open = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
         if open.is_none_or(|stage| stage.producer != txn_caller.producer) {
+            let state = cx.machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
             if self.expiry.expiring.contains(id) {
                 return Err(Refusal::Overloaded);
             }
@@ -372,8 +374,13 @@ impl Transactions {
 }
 
 /// Returns the producer id and epoch of a transactional batch, if they are exactly the id's current ones.
-fn validate_batch(machine: &Machine, id: &str, batch: &RecordBatch) -> Result<ProducerIdAndEpoch, Refusal> {
-    let state = machine.transactions().get(id).ok_or(Refusal::InvalidProducerIdMapping)?;
+fn validate_batch(
+    machine: &Machine,
+    id: &str,
+    state: Option<&TransactionalId>,
+    batch: &RecordBatch,
+) -> Result<ProducerIdAndEpoch, Refusal> {
+    let state = state.ok_or(Refusal::InvalidProducerIdMapping)?;
     let producer_epoch = batch.producer().filter(|_| batch.is_transactional()).ok_or(Refusal::InvalidTxnState)?;
     if producer_epoch == state.producer {
         return Ok(producer_epoch);
