@@ -57,9 +57,9 @@ impl SoleMember {
     }
 
     /// Runs `work`. On a sole member, also runs the tasks that it wakes. Those may apply entries, so the caller must
-    /// hold neither the state machine's lock nor the leader's.
+    /// hold neither the state machine's lock nor the leader's. With other members, their homes are woken after `work`.
     pub fn carry_on<T>(&self, work: impl FnOnce() -> T) -> T {
-        if self.get() { run_woken(work) } else { work() }
+        run_some_woken(if self.get() { POLLS_MAX } else { 0 }, work)
     }
 }
 
@@ -75,6 +75,10 @@ impl Around for AfterSync {
 
 /// Runs `work`, then the tasks that it woke, and the tasks that those wake.
 fn run_woken<T>(work: impl FnOnce() -> T) -> T {
+    run_some_woken(POLLS_MAX, work)
+}
+
+fn run_some_woken<T>(polls_max: usize, work: impl FnOnce() -> T) -> T {
     if WOKEN.with_borrow(Option::is_some) {
         return work();
     }
@@ -84,7 +88,7 @@ fn run_woken<T>(work: impl FnOnce() -> T) -> T {
     // A connection's thread survives a panic, but the process must not survive one inside Raft.
     let _guard = AbortOnPanic;
     let next = || WOKEN.with_borrow_mut(|woken| woken.as_mut()?.pop_front());
-    std::iter::from_fn(next).take(POLLS_MAX).for_each(|task| task.poll_here());
+    std::iter::from_fn(next).take(polls_max).for_each(|task| task.poll_here());
     done
 }
 

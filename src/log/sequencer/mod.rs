@@ -134,6 +134,7 @@ struct State {
     refused_before: Token,
     /// Responses that wait for a lease, in order.
     held: VecDeque<HeldResponse>,
+    deferred: replies::Deferred,
     /// A heartbeat was requested for the held responses.
     lease_requested: bool,
     /// The options and the pass of the request being decided.
@@ -184,6 +185,7 @@ impl Sequencer {
             waiting: BTreeMap::new(),
             refused_before: Token(0),
             held: VecDeque::new(),
+            deferred: replies::Deferred::default(),
             lease_requested: false,
             handling: Handling::default(),
             pass: None,

@@ -10,12 +10,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::pieces::Recipient;
+use super::timed_mutex::Defers;
 use super::{Sequencer, State};
 use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
 use crate::log::fatal::AbortOnPanic;
 use crate::log::metrics::LogMetrics;
 use crate::log::raft::lease::{LOST_MS, Sent};
+use crate::log::standby::Subscription;
 use crate::os::Instant;
 use crate::types::{Now, Refusal};
 
@@ -28,11 +30,33 @@ pub(super) struct Waiting {
 
 impl Waiting {
     pub(super) fn answer(self, response: Response, meters: &LogMetrics) {
+        self.record(&response, meters);
+        self.sender.send(response);
+    }
+
+    fn record(&self, response: &Response, meters: &LogMetrics) {
         // Refusals are not recorded: they are immediate, and would make commits look fast.
-        if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, &response) {
+        if let (Some((came, commit)), Response::Ended(_)) = (self.end_txn, response) {
             meters.end_txn[usize::from(!commit)].record(came.elapsed());
         }
-        self.sender.send(response);
+    }
+}
+
+/// What waits for the release of the leader's mutex.
+#[derive(Default)]
+pub(super) struct Deferred {
+    responses: Vec<(Recipient, Response)>,
+    /// The standby's streams that have a message to send.
+    pub streams: Vec<Arc<Subscription>>,
+}
+
+impl Defers for State {
+    fn take_deferred(&mut self) -> impl FnOnce() + use<> {
+        let Deferred { responses, streams } = std::mem::take(&mut self.deferred);
+        move || {
+            streams.iter().for_each(|stream| stream.wake.notify_one());
+            responses.into_iter().for_each(|(recipient, response)| recipient.send(response));
+        }
     }
 }
 
@@ -104,7 +128,8 @@ impl Sequencer {
         if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
             state.parked.push(waiting);
         } else {
-            waiting.answer(response, &self.meters);
+            waiting.record(&response, &self.meters);
+            state.deferred.responses.push((waiting.sender, response));
         }
     }
 

@@ -54,7 +54,7 @@ impl Sequencer {
             if changes.is_empty() {
                 return;
             }
-            let Some(held) = self.standbys.send(term, changes.drain(..)) else { return };
+            let Some(held) = self.standbys.send(term, changes.drain(..), &mut state.deferred.streams) else { return };
             let actions = state.leader.staging_handler().standby_held(machine, now, held);
             self.execute(state, machine, now, actions);
         }

@@ -187,8 +187,13 @@ impl Standbys {
     }
 
     /// Applies the leader's changes, and queues them for the followers. Returns the last number that a majority holds,
-    /// if this node alone has raised it.
-    pub fn send(&self, term: Term, changes: impl Iterator<Item = StandbyChange>) -> Option<u64> {
+    /// if this node alone has raised it. The caller must wake the subscriptions that are added to `to_wake`.
+    pub fn send(
+        &self,
+        term: Term,
+        changes: impl Iterator<Item = StandbyChange>,
+        to_wake: &mut Vec<Arc<Subscription>>,
+    ) -> Option<u64> {
         let state = &mut *self.state.lock();
         state.open(term)?;
         let (own, mut is_awaited) = (state.own.as_mut()?, false);
@@ -204,7 +209,7 @@ impl Standbys {
         }
         state.feeds.retain(|_, feed| {
             if is_awaited {
-                feed.subscription.wake.notify_one();
+                to_wake.push(feed.subscription.clone());
             }
             feed.queued_bytes <= QUEUED_BYTES_MAX
         });

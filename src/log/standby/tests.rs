@@ -56,9 +56,9 @@ fn deliver(leader: &Standbys, (follower, subscription): &(Standbys, Arc<Subscrip
 #[test]
 fn a_follower_gets_the_leaders_stages_from_the_copy_and_the_changes() {
     let leader = leader(3);
-    leader.send(TERM, [add("a", b"one"), add("b", b"two")].into_iter());
+    leader.send(TERM, [add("a", b"one"), add("b", b"two")].into_iter(), &mut Vec::new());
     let follower = follower(&leader, 2);
-    leader.send(TERM, [add("a", b"three"), StandbyChange::Drop("b".into())].into_iter());
+    leader.send(TERM, [add("a", b"three"), StandbyChange::Drop("b".into())].into_iter(), &mut Vec::new());
     assert_eq!(deliver(&leader, &follower), Some(4));
     assert_eq!(follower.0.bytes(), leader.bytes());
     let stages = Standby::decode(joined(follower.0.answer(TERM))).unwrap().into_stages().unwrap();
@@ -76,7 +76,7 @@ fn a_message_is_held_by_three_of_five_voters_and_memory_needs_four() {
     assert_eq!(leader.holders(TERM), (vec![1, 2, 3], Cover::Incomplete));
     let fourth = follower(&leader, 4);
     assert_eq!(leader.holders(TERM).1, Cover::Complete);
-    assert_eq!(leader.send(TERM, [add("a", b"one")].into_iter()), None);
+    assert_eq!(leader.send(TERM, [add("a", b"one")].into_iter(), &mut Vec::new()), None);
     assert_eq!(followers.each_ref().map(|follower| deliver(&leader, follower)), [None, Some(1)]);
     leader.unsubscribe(&fourth.1);
     assert_eq!(leader.holders(TERM).1, Cover::Incomplete);
@@ -86,7 +86,7 @@ fn a_message_is_held_by_three_of_five_voters_and_memory_needs_four() {
 fn a_node_that_has_answered_a_collection_takes_no_more_of_that_term() {
     let leader = leader(3);
     let (follower, subscription) = follower(&leader, 2);
-    leader.send(TERM, [add("a", b"one")].into_iter());
+    leader.send(TERM, [add("a", b"one")].into_iter(), &mut Vec::new());
     follower.answer(TERM).unwrap();
     let refused = follower.receive_changes(joined(leader.take_queued(&subscription)));
     assert!(matches!(refused, Err(StandbyError::Stale)));
@@ -95,7 +95,7 @@ fn a_node_that_has_answered_a_collection_takes_no_more_of_that_term() {
     // After a restart, the durable vote has the same effect.
     assert!(matches!(Standbys::new(2).receive_copy(copy.clone(), Term(4)), Err(StandbyError::Stale)));
     // The deposed leader's own standby is sealed too.
-    leader.send(TERM, [add("a", b"two")].into_iter());
+    leader.send(TERM, [add("a", b"two")].into_iter(), &mut Vec::new());
     assert_eq!((joined(leader.answer(TERM)), leader.take_queued(&subscription)), (copy, None));
 }
 
@@ -104,7 +104,7 @@ fn a_follower_refuses_a_gap_and_skips_what_another_connection_has_brought() {
     let leader = leader(3);
     let (follower, subscription) = follower(&leader, 2);
     let frames = [b"one", b"two"].map(|records| {
-        leader.send(TERM, [add("a", records)].into_iter());
+        leader.send(TERM, [add("a", records)].into_iter(), &mut Vec::new());
         joined(leader.take_queued(&subscription))
     });
     assert!(matches!(follower.receive_changes(frames[1].clone()), Err(StandbyError::Gap)));
@@ -117,7 +117,7 @@ fn a_followers_standby_and_its_queue_on_the_leader_are_bounded() {
     let leader = leader(3);
     let ((follower, subscription), slow) = (follower(&leader, 2), follower(&leader, 3));
     let received = [(); 8].map(|()| {
-        leader.send(TERM, [add("a", &vec![0; STANDBY_BYTES_MAX / 4])].into_iter());
+        leader.send(TERM, [add("a", &vec![0; STANDBY_BYTES_MAX / 4])].into_iter(), &mut Vec::new());
         follower.receive_changes(joined(leader.take_queued(&subscription)))
     });
     assert!(received[2].is_ok() && matches!(received[3], Err(StandbyError::TooLarge)));
@@ -133,7 +133,7 @@ proptest! {
     fn a_damaged_frame_of_the_standby_is_refused_or_leaves_stages_that_can_be_recovered(damage in damage()) {
         let leader = leader(3);
         let (follower, subscription) = follower(&leader, 2);
-        leader.send(TERM, [add("a", b"one"), add("b", b"two"), StandbyChange::Drop("a".into())].into_iter());
+        leader.send(TERM, [add("a", b"one"), add("b", b"two"), StandbyChange::Drop("a".into())].into_iter(), &mut Vec::new());
         let body = Bytes::from(damaged(&joined(leader.take_queued(&subscription)), &damage));
         let (_, held) = held_by(|| {
             let _ = follower.receive_changes(body.clone());
