@@ -315,7 +315,9 @@ impl Peers {
 
     /// Returns whether Raft is running and does not list `node` as a voter.
     pub fn is_learner(&self, node: u64) -> bool {
-        self.membership(|effective| effective.voter_ids().all(|id| id != node)).unwrap_or(false)
+        // openraft's `voter_ids` builds a new set at every call.
+        let sets_lack_it = |it: &StoredMembership| !it.membership().get_joint_config().iter().any(|set| set.contains(&node));
+        self.membership(sets_lack_it).unwrap_or(false)
     }
 
     /// Returns this node's catch-up state and throttle.

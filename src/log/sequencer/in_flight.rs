@@ -121,7 +121,8 @@ impl InFlight {
 
     /// Waits until there is capacity and `segments_behind` returns false, or until `over` returns true.
     pub async fn admitted(&self, segments_behind: impl Fn() -> bool, over: impl Fn() -> bool) {
-        loop {
+        // The first check spares most requests the list of waiters, which all threads share.
+        while !self.has_capacity() || segments_behind() {
             let mut capacity = pin!(self.capacity.notified());
             capacity.as_mut().enable();
             if over() {

@@ -213,7 +213,8 @@ impl Standbys {
             }
             feed.queued_bytes <= QUEUED_BYTES_MAX
         });
-        state.newly_held(self.me)
+        let is_alone = state.voters.iter().any(|set| set.len() == 1);
+        is_alone.then(|| state.newly_held(self.me)).flatten()
     }
 
     /// Begins to queue the messages for a follower, and returns the copy that they follow. Call it after the handshake,
