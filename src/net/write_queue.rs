@@ -92,7 +92,8 @@ impl WriteQueue {
     pub fn push(&mut self, correlation_id: i32, header_version: i16, is_fetch: bool, mut body: Encoded) {
         let header_bytes = if header_version >= 1 { 5 } else { 4 };
         let size = header_bytes + body.iter().map(ReadPiece::len).sum::<usize>();
-        let is_copied = !is_fetch && size <= COPIED_BYTES_MAX && body.iter().all(|piece| matches!(piece, ReadPiece::Memory(_)));
+        let is_copied =
+            !is_fetch && size <= COPIED_BYTES_MAX && body.iter().all(|piece| matches!(piece, ReadPiece::Memory(_)));
         let mut head = BytesMut::with_capacity(4 + if is_copied { size } else { header_bytes });
         head.put_u32(u32::try_from(size).expect("a response is smaller than 4 GiB"));
         head.put_i32(correlation_id);

@@ -316,7 +316,8 @@ impl Peers {
     /// Returns whether Raft is running and does not list `node` as a voter.
     pub fn is_learner(&self, node: u64) -> bool {
         // openraft's `voter_ids` builds a new set at every call.
-        let sets_lack_it = |it: &StoredMembership| !it.membership().get_joint_config().iter().any(|set| set.contains(&node));
+        let sets_lack_it =
+            |it: &StoredMembership| !it.membership().get_joint_config().iter().any(|set| set.contains(&node));
         self.membership(sets_lack_it).unwrap_or(false)
     }
 
