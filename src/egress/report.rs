@@ -77,7 +77,7 @@ impl ReadReport {
 pub(crate) fn describe_metrics() {
     describe_counter!("katomic_fetch_sent_bytes_total", Unit::Bytes, "Bytes of Fetch and ShareFetch responses");
     describe_gauge!("katomic_fetch_limit_bytes_per_second", "Rate at which large responses are paced, or 0");
-    describe_gauge!("katomic_network_full", "1 while this node's outgoing link, or its limit, is used up");
+    describe_gauge!("katomic_network_full", "1 while this node's outgoing bandwidth, or its limit, is used up");
     describe_gauge!("katomic_follower_stale", "1 while this follower is too far behind to serve fetches");
     describe_counter!("katomic_reader_moves_total", "Consumers' connections that changed their node, by reason");
 }

@@ -159,7 +159,7 @@ pub(super) const OWN: &[Setting] = &[
         Boolean,
         Some("true"),
         Any,
-        "Whether a leader whose network link is full moves consumers to followers.",
+        "Whether a leader whose network is full moves consumers to followers.",
     ),
     setting(
         "katomic.recovery.bytes.per.second",
