@@ -25,7 +25,7 @@ cache=$COMPAT_CACHE/bench
 mkdir -p "$cache"
 python=$(python_venv)
 export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
-# The stages of limited links need none of these.
+# The stages of limited networks need none of these.
 if ! [[ " $* " =~ \ --only[\ =]wide(-katomic)?\  ]]; then
   cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
   cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"

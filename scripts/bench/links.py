@@ -23,7 +23,7 @@ class Links:
 
 def beside_groups(title: str, row: str, count: int) -> Iterator[tuple[str, str, str]]:
     title = f"{title}, {count} group{'s' * (count > 1)}"
-    yield f"{title}: reads, links", row, f"{count}/received"
+    yield f"{title}: reads ÷ bandwidth", row, f"{count}/received"
     yield f"{title}: a small write's added wait, ms", row, f"{count}/wait_ms"
     yield f"{title}: the same in full queues", row, f"{count}/wait_queues"
     if count == GROUPS[-1]:
@@ -37,8 +37,8 @@ def figures() -> Iterator[tuple[str, str, str]]:
         yield f"{title}: a small write alone, ms", row, "idle/write_ms"
         for count in GROUPS:
             yield from beside_groups(title, row, count)
-        yield f"{title}: bulk writes beside {GROUPS[-1]} groups, links", row, "beside/replicated"
-        yield f"{title}: reads meanwhile, links", row, "beside/received"
-        yield f"{title}: bulk writes alone, links", row, "alone/replicated"
+        yield f"{title}: bulk writes beside {GROUPS[-1]} groups ÷ bandwidth", row, "beside/replicated"
+        yield f"{title}: reads meanwhile ÷ bandwidth", row, "beside/received"
+        yield f"{title}: bulk writes alone ÷ bandwidth", row, "alone/replicated"
     yield from beside_groups(f"3 nodes, queues of {SHORT_QUEUE_MS} ms", "3-wide-short", GROUPS[-1])
     yield f"3 nodes, {FRANZ_READERS} franz-go readers: bytes delivered ÷ received", "3-wide-franz", "franz/share"

@@ -39,9 +39,9 @@ def parser() -> argparse.ArgumentParser:
     flags.add_argument("--baseline", type=Path, metavar="BINARY", help="compare with another build too")
     flags.add_argument("--resume", nargs="?", const="", metavar="DIR", help="go on with the newest run, or that in DIR")
     flags.add_argument("--keep", action="store_true", help="keep the last data directories of Katomic")
-    wide = flags.add_argument_group("limited links, for the stages wide and wide-katomic")
-    wide.add_argument("--megabits", type=float, help=f"each link's rate in both directions (default: {Links.megabits})")
-    wide.add_argument("--queue-ms", type=float, help=f"the length of each link's queue (default: {Links.queue_ms})")
+    wide = flags.add_argument_group("limited networks, for the stages wide and wide-katomic")
+    wide.add_argument("--megabits", type=float, help=f"each host's rate in both directions (default: {Links.megabits})")
+    wide.add_argument("--queue-ms", type=float, help=f"the length of each host's queue (default: {Links.queue_ms})")
     wide.add_argument("--congestion", choices=("cubic", "bbr"), help=f"TCP's algorithm (default: {Links.congestion})")
     wide.add_argument("--settle", type=float, help=f"seconds before the groups are measured (default: {Links.settle})")
     return flags
@@ -67,7 +67,7 @@ def form_of(options: argparse.Namespace) -> Form:
         parser().error("--rounds and --duration must be positive, and --warmup not negative")
     links = {name: value for name in vars(form.links) if (value := getattr(options, name)) is not None}
     if links and "wide" not in (options.only or ""):
-        parser().error("the options of limited links need --only wide or wide-katomic")
+        parser().error("the options of limited networks need --only wide or wide-katomic")
     if any(isinstance(value, float) and not value > 0 for value in links.values()):
         parser().error("--megabits, --queue-ms and --settle must be positive")
     given["links"] = replace(form.links, **links)

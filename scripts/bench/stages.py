@@ -227,7 +227,7 @@ def limited_links(stage: Stage, has_kafka: bool = True) -> None:
     import wide
 
     if missing := lacks("root") or lacks("ip") or lacks("nft"):
-        raise SystemExit(f"limited links need {missing}")
+        raise SystemExit(f"limited networks need {missing}")
     form, programs = stage.form, {"katomic": os.environ["KATOMIC_BIN"]}
     programs |= ({"kafka": ""} if has_kafka else {}) | ({"baseline": form.baseline} if form.baseline else {})
     wide.measure(stage.results, form.links, stage.nodes, programs, form.rounds, form.duration)
