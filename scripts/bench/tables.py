@@ -220,7 +220,7 @@ def one_round() -> Iterator[Figure]:
     yield Figure("atomic write at the leader, p50, ms", "3-atomic-1", P50, "java", 1.2, "leader")
     yield Figure("atomic write at a follower, p50, ms", "3-atomic-1", P50, "java", 1.6, "follower")
     yield Figure("atomic writes of 10 clients, per second", "3-atomic-10", "tps", "java", 1.0, "leader")
-    yield Figure("restartable id, 1 ms round trips and syncs, p50, ms", "3-realistic", P50, "ordered", 1.0, "restartable")
+    yield Figure("restartable id, 1 ms network and syncs, p50, ms", "3-realistic", P50, "ordered", 1.0, "restartable")
 
 
 def send_order() -> Iterator[Figure]:
