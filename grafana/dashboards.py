@@ -678,7 +678,7 @@ def raft():
             graph(
                 "Store traffic",
                 "Bps",
-                "Uploads (put) share the leader's link with replication. Downloads (get) well above what consumers "
+                "Uploads (put) share the leader's network with replication. Downloads (get) well above what consumers "
                 "fetch mean that the cache is too small for them.",
                 ("{{operation}}", "sum by (operation) (rate(katomic_store_bytes_total{@node}[$__rate_interval]))"),
             ),
@@ -884,7 +884,7 @@ def read_panels() -> list[dict]:
         graph(
             "Bytes served, by node",
             "Bps",
-            "Fetch responses per second. The leader serves all consumers without a rack until its network link is full.",
+            "Fetch responses per second. The leader serves all consumers without a rack until its network is full.",
             ("{{instance}}", "rate(katomic_fetch_sent_bytes_total{@}[$__rate_interval])"),
         ),
         graph(
@@ -905,7 +905,7 @@ def read_panels() -> list[dict]:
         graph(
             "Connections sent to followers",
             "short",
-            "network_full: the leader's network link was full. rack: a follower is in the client's rack.",
+            "network_full: the leader's network was full. rack: a follower is in the client's rack.",
             ("{{reason}}", moves(f"=~{of_leader}")),
         ),
         graph(

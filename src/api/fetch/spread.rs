@@ -1,4 +1,4 @@
-//! Moves consumers to followers while the leader's link is full.
+//! Moves consumers to followers while the leader's network is full.
 //!
 //! Each round asks the followers for their load, and gives the heaviest connections a target. A connection's next fetch
 //! then redirects all its partitions there (`redirect`), so that it keeps the view of one node. What keeps a connection
@@ -61,7 +61,7 @@ struct Follower {
 #[derive(Debug)]
 struct Loads {
     on_leader: f64,
-    /// The part of the leader's link that Raft leaves to readers. A follower's readers have all of theirs.
+    /// The part of the leader's bandwidth that Raft leaves to readers. A follower's readers have all of theirs.
     leaders_part: f64,
     followers: Vec<Follower>,
 }
@@ -110,7 +110,7 @@ pub(super) async fn round(api: &Api, epoch: i32, heavy: &[Arc<Reading>]) {
     }
     if loads.on_leader < on_leader {
         let (chosen, kept) = ((on_leader - loads.on_leader) as u64, loads.on_leader as u64);
-        tracing::info!(chosen, kept, "the leader's link is full: readers are chosen to move to followers");
+        tracing::info!(chosen, kept, "the leader's network is full: readers are chosen to move to followers");
     }
 }
 
