@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
-use aws_lc_rs::{constant_time, digest, hmac, pbkdf2, rand};
+use aws_lc_rs::{constant_time, digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use zeroize::Zeroizing;
@@ -52,7 +52,8 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 /// Returns a random salt.
 pub(crate) fn salt() -> Vec<u8> {
     let mut bytes = vec![0; SALT_BYTES];
-    rand::fill(&mut bytes).expect("the system has random numbers");
+    // Every start needs a nonce, and the generator of aws-lc first measures CPU jitter for tens of milliseconds.
+    getrandom::fill(&mut bytes).expect("the system has random numbers");
     bytes
 }
 
