@@ -42,7 +42,9 @@ def test_debug_build(binary):
 def test_the_readmes_test_command(size):
     # Many tests wait for timeouts, so more threads than cores keep the machine busy.
     threads = len(os.sched_getaffinity(0)) + 2
-    shell(f"cargo test --locked --lib --test wire --no-fail-fast -- --test-threads={threads} {size.only}")
+    line = f"cargo test --locked --lib --test wire --no-fail-fast -- --test-threads={threads} {size.only}"
+    # A walk takes a minute, so the README's command plays only the first seed.
+    shell(line, SIM_WALKS=2)
 
 
 @mark.stage("clients-short", case=("", "txn_commit"))

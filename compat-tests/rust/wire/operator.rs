@@ -49,7 +49,7 @@ fn failure_of(seed: u64, skipped: u64) -> Option<String> {
 #[test]
 fn seeded_walks_of_operator_actions_on_real_nodes_match_the_model() {
     let next = AtomicU64::new(number("SIM_FROM", 0));
-    let end = next.load(Ordering::Relaxed) + number("SIM_WALKS", 2);
+    let end = next.load(Ordering::Relaxed) + number("SIM_WALKS", 1);
     let has_failed = |seed: &u64| {
         let failure = failure_of(*seed, number("SIM_WALK", 0));
         // Captured output appears only after the walk is shortened, which takes many minutes.
