@@ -55,7 +55,7 @@ A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib re
 
 It lists the settings of Kafka 3, Kafka 4 and Redpanda that are not in [settings.md](settings.md) or
 [security-settings.md](security-settings.md) under the same name. A name that ends in `*` is a prefix, and the first
-row that matches counts. An empty value and `null` are accepted for every name that is not followed.
+row that matches counts. A name is *followed* if Katomic applies its value. All other names accept an empty value and `null`.
 "#;
 
 /// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.

@@ -20,12 +20,12 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 `/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
 
 - Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
-- Groups with members are reported first, and then the others by their last commit. They have metrics by partition up to
-  10,000 committed offsets in all. Of the groups without members, only the first 2,000 are reported.
+- Groups with members are reported first, and then at most 2,000 groups without members, by their last commit. Only the
+  groups with the first 10,000 committed offsets also get metrics for each partition.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
 - Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
-  proxy's 3xx responses cannot fire, because the proxy never redirects. The HTTP services have no `…_inflight_requests_…`
-  or `…_queued_requests_…` gauges.
+  proxy's 3xx responses cannot fire, because the proxy never redirects.
+- The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
 - Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
   compute from `vectorized_cluster_partition_high_watermark` and `vectorized_kafka_group_offset`, use
   `sum by (group) (katomic_group_lag_records)`. [migration.md](migration.md#dashboards-and-alerts) has more.
