@@ -171,7 +171,8 @@ def test_the_counts_of_ten_producers_are_near_the_stored_ones(case, size):
     def trial() -> dict[str, int]:
         for node in counted.values():
             control(node, "zero")
-        report = json.loads(cluster.cli("bench", "--transactions", "--clients", 10, "--seconds", 8, "--warmup", 0, "-J"))
+        sizes = "--clients", 10, "--seconds", 8, "--warmup", 0
+        report = json.loads(cluster.cli("bench", "--transactions", *sizes, "-J"))
         return {name: dump(node)[0] // report["brokers"][0]["committed"] for name, node in counted.items()}
 
     trials = [trial() for _ in range(3)]
