@@ -23,9 +23,6 @@ use crate::egress::{ResponseKind, Sender};
 /// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
 
-/// A response up to this size is copied behind its header, because `send` costs the kernel less than `writev`.
-const COPIED_BYTES_MAX: usize = 1 << 10;
-
 /// How much of a file range is in memory at a time under TLS.
 const LOADED_BYTES_MAX: usize = 256 << 10;
 
@@ -89,30 +86,21 @@ impl WriteQueue {
     }
 
     /// Adds a response: size, header and body.
-    pub fn push(&mut self, correlation_id: i32, header_version: i16, is_fetch: bool, mut body: Encoded) {
+    pub fn push(&mut self, correlation_id: i32, header_version: i16, is_fetch: bool, body: Encoded) {
         let header_bytes = if header_version >= 1 { 5 } else { 4 };
         let size = header_bytes + body.iter().map(ReadPiece::len).sum::<usize>();
-        let is_copied =
-            !is_fetch && size <= COPIED_BYTES_MAX && body.iter().all(|piece| matches!(piece, ReadPiece::Memory(_)));
-        let mut head = BytesMut::with_capacity(4 + if is_copied { size } else { header_bytes });
+        let mut head = BytesMut::with_capacity(4 + header_bytes);
         head.put_u32(u32::try_from(size).expect("a response is smaller than 4 GiB"));
         head.put_i32(correlation_id);
         if header_version >= 1 {
             head.put_u8(0); // no tagged fields
         }
-        body.retain(|piece| match piece {
-            ReadPiece::Memory(bytes) if is_copied => {
-                head.put_slice(bytes);
-                false
-            }
-            _ => !piece.is_empty(),
-        });
         let held = head.len() + body.iter().map(ReadPiece::bytes_held).sum::<usize>();
         let kind = if is_fetch { ResponseKind::of_fetch(size) } else { ResponseKind::Other };
         self.answers.push_back((4 + size, held, kind));
         self.all_held.fetch_add(held, Ordering::Relaxed);
         self.pieces.push_back(head.freeze().into());
-        self.pieces.extend(body);
+        self.pieces.extend(body.into_iter().filter(|piece| !piece.is_empty()));
         self.bytes += 4 + size;
     }
 
@@ -145,10 +133,7 @@ impl WriteQueue {
             ReadPiece::Memory(_) | ReadPiece::File(_) => None,
         });
         let slices: Vec<IoSlice<'_>> = in_memory.take(PIECES_PER_WRITE).collect();
-        let written = std::task::ready!(match &slices[..] {
-            [only] => Pin::new(stream.io()).poll_write(cx, only),
-            several => Pin::new(stream.io()).poll_write_vectored(cx, several),
-        })?;
+        let written = std::task::ready!(Pin::new(stream.io()).poll_write_vectored(cx, &slices))?;
         if written == 0 {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
