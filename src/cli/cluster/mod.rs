@@ -36,8 +36,8 @@ pub struct ClusterArgs {
 /// What can be done.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Shows the leader and the members. Exits with 1 if there is no leader, a voter is down or has a full disk, the
-    /// backup is behind, or the store lacks records.
+    /// Shows the leader and the members. Exits with 1 if there is no leader, a voter is down, behind or has a full
+    /// disk, a node is unfit, the backup is behind, or the store lacks records.
     Status {
         /// Prints the result as JSON.
         #[arg(long)]

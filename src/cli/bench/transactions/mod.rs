@@ -43,7 +43,7 @@ pub(super) struct TransactionArgs {
     /// Partitions of each topic. A producer always writes to the same one.
     #[arg(long, requires = "transactions", default_value_t = 3, value_parser = value_parser!(i32).range(1..=1_000))]
     partitions: i32,
-    /// Seconds of transactions before a broker is first measured. Apache Kafka needs some minutes.
+    /// Seconds of transactions before each broker's first turn. Apache Kafka needs some minutes.
     #[arg(long, requires = "transactions", default_value_t = 1, value_name = "SECONDS",
         value_parser = value_parser!(u64).range(0..=3_600))]
     warmup: u64,
