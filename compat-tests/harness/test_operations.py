@@ -17,7 +17,7 @@ SETUPS = mark.needs("root", "ip", "openssl", "go", "java", "node")
 LINES = [
     stage("setups", "compat-tests/deploy/setups/run.sh", marks=[mark.extended, SETUPS]),
     stage("binary", 'scripts/release/binary.sh "$KATOMIC_BIN"', marks=[mark.extended, RELEASE, mark.needs("ip")]),
-    stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE]),
+    stage("million-aborts", f"{WIRE} a_million_aborts", marks=[mark.extended, RELEASE, mark.alone]),
     stage("million-watched", f"{WIRE} a_million_watched", marks=[mark.extended, RELEASE]),
     stage("registry-limits", f"{WIRE} --test-threads=1 registry::limits", marks=[mark.extended, mark.alone]),
     stage("link-expiry", f"{WIRE} link::slow", marks=[FULL]),
