@@ -577,7 +577,7 @@ def raft():
                 "Sequencer's lock held",
                 "percentunit",
                 "The share of time in which the leader orders writes. At 100 % it takes no more requests a second.",
-                ("{{instance}}", "rate(katomic_sequencer_lock_held_microseconds_total{@node}[$__rate_interval]) / 1e6"),
+                ("{{instance}}", "rate(katomic_sequencer_lock_held_seconds_total{@node}[$__rate_interval])"),
             ),
             graph(
                 "Wait for the log, p99",

@@ -72,7 +72,7 @@ groups:
             `katomic cluster status` names the cause. Give all nodes more CPU or faster disks, or set quotas for the heaviest
             producers, which the leader's status page lists under Writers.
       - alert: KatomicLeaderNearCeiling
-        expr: rate(katomic_sequencer_lock_held_microseconds_total[5m]) / 1e6 > 0.7
+        expr: rate(katomic_sequencer_lock_held_seconds_total[5m]) > 0.7
         for: 5m
         labels:
           severity: warning

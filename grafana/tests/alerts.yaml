@@ -133,8 +133,8 @@ tests:
   - name: a leader holds its lock for 80 % of the time, and another for 60 %
     interval: 1m
     input_series:
-      - {series: 'katomic_sequencer_lock_held_microseconds_total{job="katomic",instance="a"}', values: '0+48000000x15 720000000x5'}
-      - {series: 'katomic_sequencer_lock_held_microseconds_total{job="other",instance="b"}', values: '0+36000000x20'}
+      - {series: 'katomic_sequencer_lock_held_seconds_total{job="katomic",instance="a"}', values: '0+48x15 720x5'}
+      - {series: 'katomic_sequencer_lock_held_seconds_total{job="other",instance="b"}', values: '0+36x20'}
     promql_expr_test:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - expr: *firing

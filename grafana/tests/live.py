@@ -75,7 +75,7 @@ METRICS = {
     "katomic_aggregator_batch_requests_bucket": ("le",),
     "katomic_aggregator_queue_depth": (),
     "katomic_aggregator_queue_wait_seconds_bucket": ("le",),
-    "katomic_sequencer_lock_held_microseconds_total": (),
+    "katomic_sequencer_lock_held_seconds_total": (),
     "katomic_raft_term": (),
     "katomic_raft_is_leader": (),
     "katomic_raft_commit_index": (),

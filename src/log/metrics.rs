@@ -106,10 +106,6 @@ pub(crate) fn describe_metrics() {
     describe_histogram!("katomic_admission_wait_seconds", Unit::Seconds, "Time a write waited for its turn, by class");
     describe_gauge!("katomic_admission_window_bytes", Unit::Bytes, "Bulk in flight at which further bulk waits");
     describe_gauge!("katomic_admission_queued_bytes", Unit::Bytes, "Writes that wait for their turn at the log");
-    describe_counter!(
-        "katomic_sequencer_lock_held_microseconds_total",
-        "Time for which the lock that orders all writes was held; a rate of a million is the leader's ceiling"
-    );
     describe_gauge!("katomic_aggregator_queue_depth", "Raft proposals in flight");
     describe_gauge!(
         "katomic_raft_snapshot_last_success_timestamp_seconds",

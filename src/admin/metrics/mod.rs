@@ -104,6 +104,14 @@ pub async fn page(State(state): State<AdminState>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], page.await.unwrap_or_default())
 }
 
+/// The counters of the `metrics` crate hold only whole numbers, so this one is rendered here.
+fn lock_page(held: Duration) -> String {
+    let help = "Time for which the lock that orders all writes was held; a rate of 1 is the leader's ceiling";
+    let mut counter = family::Family::counter("katomic_sequencer_lock_held_seconds_total", help);
+    counter.add("", held.as_secs_f64());
+    family::page(&[counter])
+}
+
 fn render_all(state: &AdminState) -> String {
     let exporter = &state.metrics;
     exporter.record_build();
@@ -121,6 +129,7 @@ fn render_all(state: &AdminState) -> String {
         pages.push((state.topics_page)(&machine));
         cluster::record(&machine, &status);
         pages.push(cluster::page(&machine, &status));
+        pages.push(lock_page(rooms.log.lock_held()));
         pages.push(cluster::lags_page(&rooms.log.lags()));
         pages.push(cluster::lag_times_page(&rooms.log.lag_times()));
         if status.leader == Some(status.node_id) {

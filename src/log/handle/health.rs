@@ -64,6 +64,11 @@ impl Log {
         reasons.into_iter().filter(|(count, _)| *count > 0).map(|(_, reason)| reason).collect()
     }
 
+    /// Returns for how long the sequencer's lock has been held since the start.
+    pub(crate) fn lock_held(&self) -> Duration {
+        self.node.sequencer.lock_held()
+    }
+
     /// Publishes this module's gauges and counters. `admin` calls it at each scrape.
     pub fn publish_metrics(&self) {
         let now = self.node.store.wal().stats();
@@ -79,9 +84,6 @@ impl Log {
         crate::log::cleanup::budgets::publish_metrics(&self.node.sequencer);
         gauge!("katomic_longest_step_seconds", "step" => "decide").set(self.node.sequencer.longest_event.seconds());
         gauge!("katomic_longest_step_seconds", "step" => "apply").set(self.node.replica.longest_apply.seconds());
-        // Counters hold whole numbers.
-        let lock_held_us = self.node.sequencer.lock_held().as_micros() as u64;
-        metrics::counter!("katomic_sequencer_lock_held_microseconds_total").absolute(lock_held_us);
         LogMetrics::publish_outbox(&self.node.sequencer.outbox_stats());
         gauge!("katomic_aggregator_queue_depth").set(self.node.sequencer.proposals() as f64);
         let (writers, window_bytes) = self.node.sequencer.writers();

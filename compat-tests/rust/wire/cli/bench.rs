@@ -40,7 +40,7 @@ fn bench_runs_transactions_with_either_protocol_counts_their_entries_and_deletes
         assert!(number(&row["p50_ms"]) > 0.0 && number(&row["p50_ms"]) <= number(&row["p99.9_ms"]), "{row}");
         assert!(rows(&broker, &["topic", "list"]).is_empty());
     }
-    assert!(broker.metric("katomic_sequencer_lock_held_microseconds_total").unwrap() > 0.0);
+    assert!(broker.metric("katomic_sequencer_lock_held_seconds_total").unwrap() > 0.0);
     broker.cli(&["topic", "create", "katomic-bench-b"]).run().ok();
     assert!(refused(&broker, &["bench", "--transactions"], "").contains("katomic-bench-b: CreateTopics: TopicAlready"));
     let topics = rows(&broker, &["topic", "list"]);
