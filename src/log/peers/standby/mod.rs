@@ -17,7 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Buf;
-use tokio::task::JoinHandle;
+use futures_util::StreamExt;
+use futures_util::future::{AbortHandle, abortable};
+use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::link::{Link, expect, slow};
@@ -26,7 +28,6 @@ use super::{ANSWER_WITHIN, Peers};
 use crate::log::entry::Node;
 use crate::log::sequencer::Sequencer;
 use crate::log::standby::Subscription;
-use crate::os::tasks::spawn_boxed;
 use crate::types::Term;
 
 /// How often the holders are counted, and how often a follower gets a frame even if nothing has changed.
@@ -35,8 +36,11 @@ const TICK: Duration = Duration::from_millis(200);
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
 
 /// Collects the last standby when this node is elected, and streams its own to the other voters while it leads.
+///
+/// All streams run in this one task, so a write wakes one thread and not one for each follower.
 pub(in crate::log) async fn run(peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
-    let mut streams: BTreeMap<(Term, u64), JoinHandle<()>> = BTreeMap::new();
+    let mut streams: BTreeMap<(Term, u64), AbortHandle> = BTreeMap::new();
+    let mut running = FuturesUnordered::new();
     loop {
         if let Some(due) = sequencer.due_collection()
             && let Some(kept) = sequencer.while_leading(due.leading, collect::collect(&peers, &sequencer, &due)).await
@@ -48,13 +52,20 @@ pub(in crate::log) async fn run(peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
             let voters = sequencer.standbys.voters().into_iter().flatten();
             wanted.extend(voters.filter(|id| *id != peers.identity.node_id).map(|id| (term, id)));
         }
-        streams.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, task)| task.abort());
+        streams.extract_if(.., |key, _| !wanted.contains(key)).for_each(|(_, stream)| stream.abort());
         for (term, id) in wanted {
-            let task = || spawn_boxed(keep_streaming(peers.clone(), sequencer.clone(), term, id));
-            streams.entry((term, id)).or_insert_with(task);
+            streams.entry((term, id)).or_insert_with(|| {
+                let (stream, handle) = abortable(keep_streaming(peers.clone(), sequencer.clone(), term, id));
+                running.push(stream);
+                handle
+            });
         }
         // The timeout is the usual case: it is the pause between two reviews.
-        let _ = tokio::time::timeout(TICK, sequencer.standbys.stirred.notified()).await;
+        tokio::select! {
+            biased;
+            _ = tokio::time::timeout(TICK, sequencer.standbys.stirred.notified()) => {}
+            Some(_) = running.next() => {}
+        }
     }
 }
 
@@ -73,7 +84,7 @@ async fn keep_streaming(peers: Arc<Peers>, sequencer: Arc<Sequencer>, term: Term
     }
 }
 
-/// Ends a subscription with its connection, also if the task is aborted.
+/// Ends a subscription with its connection, also if the stream is aborted.
 struct Subscribed<'a>(&'a Sequencer, Arc<Subscription>);
 
 impl Drop for Subscribed<'_> {
