@@ -18,7 +18,8 @@ import tables
 from clients import Java
 from links import Links
 from rounds import Results
-from stages import BASELINES, DEFAULT, QUICK, STAGES, Form, Stage
+from stage import QUICK, Form, Stage
+from stages import BASELINES, DEFAULT, STAGES
 
 ROOT = Path(__file__).resolve().parents[2]
 RUNS = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "bench"
@@ -82,7 +83,7 @@ def stages_of(options: argparse.Namespace) -> list[tuple[int, str]]:
     names = [ALIASES.get(name.strip(), name.strip()) for name in options.only.split(",")] if options.only else []
     stages = [stage for stage in STAGES if stage[1] in names] if names else DEFAULT
     if options.baseline and not names:
-        stages = [*stages, (3, "baseline"), (1, "baseline")]
+        stages = [*stages, (3, "baseline"), (3, "baseline-shared"), (1, "baseline")]
     if {"wide", "wide-katomic"} <= set(names):
         parser().error("wide and wide-katomic fill the same rows: name one of them")
     if set(BASELINES) & set(names) and not options.baseline:

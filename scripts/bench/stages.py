@@ -1,22 +1,19 @@
 """What the benchmark measures. Each stage starts its own servers."""
 
-import contextlib
 import functools
 import os
 import shutil
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable
 
 import clients
 import servers
 import steady
-import warmup
 from harness import attempt
 from harness.needs import lacks
-from links import Links
-from rounds import Results, Row, Side
+from rounds import Side
 from servers import Katomic, Server, Setup
+from stage import Stage
 
 PRODUCERS = (1, 10, 100)
 BULK_PRODUCERS = (0, 1, 4)
@@ -36,73 +33,6 @@ ALL_MODES = (
 LOGGED = "--client-prop transactional.id=logged.java"
 # Syncs this slow outweigh everything else, so a commit's latency counts its sequential rounds.
 COUNTING_SYNC_MS = 20
-
-
-@dataclass
-class Form:
-    """The effort of a run. The times are in seconds."""
-
-    rounds: int = 5
-    warmup: float = 0.7
-    duration: float = 2.0
-    jvm_warmup: float = 40
-    consume_mb: int = 200
-    stored_mb: int = 20_000
-    replayed_mb: int = 2_000
-    partitions: int = 10_000
-    groups: int = 1_000
-    baseline: str = ""
-    keep: bool = False
-    # The windows of Kafka's warm-up: for its first transactions on three nodes, and for each further workload.
-    first_window: float = 120
-    window: float = 5
-    # Kafka's turns with transactions on three nodes are this many times as long. Short ones understate its rate.
-    stretch: float = 7
-    # Turns under a steady load are this many times as long, and so span three checkpoints.
-    steady_stretch: float = 90
-    deleted_mb: int = 5369
-    links: Links = Links()
-
-
-QUICK = Form(1, 0.3, 0.5, 2, consume_mb=10, stored_mb=300, replayed_mb=100, partitions=500, groups=50, window=0)
-QUICK.stretch, QUICK.steady_stretch, QUICK.deleted_mb = 1, 10, 50
-QUICK.links = Links(settle=0.5)
-
-
-class Stage:
-    """The servers of one stage, which stop when it ends."""
-
-    def __init__(self, nodes: int, form: Form, results: Results, java: clients.Java) -> None:
-        self.nodes, self.form, self.results, self.java = nodes, form, results, java
-        self.stack = contextlib.ExitStack()
-
-    def katomic(self, setup: Setup) -> Katomic:
-        return self.stack.enter_context(servers.katomic(setup, self.results.out, self.form.keep))
-
-    def side(self, server: Server, workload: str) -> Side:
-        return Side(server, functools.partial(self.java.run, server, workload))
-
-    def measure(self, name: str, sides: dict[str, Side], more_warmup: float = 0) -> None:
-        form = self.form
-        if "kafka" in sides:
-            self.warm_kafka(name, sides["kafka"], form.window)
-        self.results.measure(f"{self.nodes}-{name}", sides, form.rounds, form.warmup + more_warmup, form.duration)
-
-    def compare(self, name: str, workload: str, among: dict[str, Server], more_warmup: float = 0) -> None:
-        self.measure(name, {label: self.side(server, workload) for label, server in among.items()}, more_warmup)
-
-    def note(self, name: str, sides: dict[str, dict[str, float]]) -> None:
-        """Stores a single reading."""
-        self.results.put(f"{self.nodes}-{name}", Row([sides]))
-
-    def warm_kafka(self, name: str, side: Side, window: float) -> None:
-        if self.form.window:
-            warmup.warm(self.results, name, side, window)
-
-    def warm_up(self, label: str, server: Server, workloads: Sequence[str], seconds: float) -> None:
-        self.results.say(f"warming up {label} for {seconds:.0f} s")
-        for workload in workloads:
-            self.java.run(server, workload, 0, seconds / len(workloads))
 
 
 def worker(mode: str, rate: int) -> str:
@@ -288,6 +218,27 @@ def against_baseline(stage: Stage) -> None:
     bulk(stage, "baseline-", pair)
 
 
+def shared_against_baseline(stage: Stage) -> None:
+    """Compares the small writes of two builds beside bulk producers, with many readers, and with many partitions."""
+    form, out = stage.form, stage.results.out
+    builds = {"katomic": "", "baseline": form.baseline}
+
+    def turn(binary: str, flags: str, warmup: float, seconds: float) -> clients.Run:
+        with servers.katomic(Setup(3, binary=binary), out) as server:
+            return clients.franz_go(server, flags, warmup, seconds)
+
+    rows = {f"bulk-{count}": f"-bulk {count}" for count in BULK_PRODUCERS[1:]}
+    rows |= {f"readers-{count}": f"-readers {count} -rate {rate}" for count, rate in READERS.items() if count > 1}
+    for row, flags in rows.items():
+        sides = {label: Side(Server("", []), functools.partial(turn, it, flags)) for label, it in builds.items()}
+        stage.measure(f"baseline-{row}", sides)
+    for spread in steady.SPREADS[1:]:
+        flags = f"-steady {steady.RATE} -spread {spread}"
+        sides = {label: steady.on_new_cluster(flags, out, binary) for label, binary in builds.items()}
+        # These turns end before the first checkpoint, unless --duration lengthens them.
+        measure_steady(stage, f"baseline-steady-{spread}", sides, 1 / 12)
+
+
 def idle_listeners(stage: Stage) -> None:
     """Compares nodes whose proxy and registry are open but unused with nodes that have neither."""
     listening, closed = stage.katomic(Setup(3, has_http=True, has_registry=True)), stage.katomic(Setup(3, slot=1))
@@ -469,12 +420,13 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (1, "settings"): single_settings,
     (3, "listeners"): idle_listeners,
     (3, "baseline-txn"): transactions_against_baseline,
+    (3, "baseline-shared"): shared_against_baseline,
     (3, "baseline"): against_baseline,
     (1, "baseline"): against_baseline,
 }
 OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-order-kafka")}
 NEED_ROOT = ("settings", "shaped", "wide", "wide-katomic")
 # "shared" is a part of "tuned", and the steady stages take two hours.
-BASELINES = ("baseline", "baseline-txn")
+BASELINES = ("baseline", "baseline-txn", "baseline-shared")
 ON_REQUEST = (*BASELINES, "listeners", "shared", "steady", "steady-deletion", "steady-kafka", *NEED_ROOT)
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

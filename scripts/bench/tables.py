@@ -252,6 +252,18 @@ def other_kafkas() -> Iterator[Figure]:
         yield from (Figure(f"{row}: {figure.title}", figure.row, figure.metric) for figure in figures)
 
 
+def shared_against_baseline() -> Iterator[Figure]:
+    for count in BULK_PRODUCERS[1:]:
+        title = f"{count} bulk producer{'s' * (count > 1)}"
+        yield Figure(f"{title}: small write p50, ms", f"3-baseline-bulk-{count}", "write_p50_ms")
+        yield Figure(f"{title}: bulk, MB/s", f"3-baseline-bulk-{count}", "mb_per_s")
+    for count in READERS:
+        yield Figure(f"{count:,} readers: delivery p50, ms", f"3-baseline-readers-{count}", "delivery_p50_ms")
+    for count in SPREADS[1:]:
+        for metric in ("write_p50_ms", "write_p99_ms"):
+            yield Figure(f"{count:,} partitions: {STEADY_TITLES[metric]}", f"3-baseline-steady-{count}", metric)
+
+
 def baseline() -> Iterator[Figure]:
     """The figures of both builds. None should be more than a tenth worse."""
     own = {
@@ -261,6 +273,7 @@ def baseline() -> Iterator[Figure]:
             Figure("the same ÷ a transaction alone", "3-baseline-beside", "slowdown"),
             Figure("librdkafka transaction, p50, ms", "3-baseline-librdkafka", P50),
             Figure("128 fused records, p50, ms", "3-baseline-fused", P50),
+            *shared_against_baseline(),
         ],
         1: [
             *end_to_end("ordered worker at 5,000/s", "1-baseline-worker", "katomic", "baseline"),
