@@ -43,7 +43,7 @@ const GROUP_INTRODUCTION: &str = r#"
 ## Group settings
 
 Give a setting as `name=value` to [`katomic group config`](groups.md#settings-of-one-group).
-Where a broker setting is named, it has the default, and its `min` and `max` forms have the bounds.
+Some defaults come from the broker setting in brackets. Broker settings with `min` and `max` in their names then set the bounds.
 
 | name | default | values | description |
 |---|---|---|---|
@@ -53,9 +53,10 @@ const NAMES_INTRODUCTION: &str = r#"# Kafka's and Redpanda's names
 
 A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib reference`.
 
-It lists the settings of Kafka 3, Kafka 4 and Redpanda that are not in [settings.md](settings.md) or
-[security-settings.md](security-settings.md) under the same name. A name that ends in `*` is a prefix, and the first
-row that matches counts. A name is *followed* if Katomic applies its value. All other names accept an empty value and `null`.
+Look here for a setting of Kafka 3, Kafka 4 or Redpanda that is not in [settings.md](settings.md) or
+[security-settings.md](security-settings.md). A name that ends in `*` is a prefix, and the first row that matches counts.
+
+*Followed* means that Katomic applies the value. You can set any other name on this page to an empty value or `null`.
 "#;
 
 /// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.

@@ -20,10 +20,10 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 `/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
 
 - Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
-- Groups with members are reported first, and then at most 2,000 groups without members, by their last commit. Only the
-  groups with the first 10,000 committed offsets also get metrics for each partition.
+- Every group with members has metrics. Of the groups without members, only the 2,000 that committed last have them.
+- Groups get metrics for at most 10,000 partitions in all. Groups with members take precedence.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
-- Redpanda's published alert rules find their series, if the scrape job is named `redpanda`. Only the rule for the HTTP
+- Redpanda's published alert rules work, if the scrape job is named `redpanda`. Only the rule for the HTTP
   proxy's 3xx responses cannot fire, because the proxy never redirects.
 - The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
 - Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
