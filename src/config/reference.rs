@@ -43,7 +43,7 @@ const GROUP_INTRODUCTION: &str = r#"
 ## Group settings
 
 Give a setting as `name=value` to [`katomic group config`](groups.md#settings-of-one-group).
-Some defaults come from the broker setting in brackets. Broker settings with `min` and `max` in their names then set the bounds.
+A name in brackets is the broker setting that supplies the default. Its `min` and `max` counterparts limit a group's value.
 
 | name | default | values | description |
 |---|---|---|---|
