@@ -24,7 +24,7 @@ EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
 # This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
-# reads from followers, stuck producer, lost transaction, overload or damage that lasts. promtool's tests alone show these.
+# reads from followers, stuck producer, lost transaction, full sequencer, overload or damage that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
              "KatomicCertificateReloadFailed", "KatomicBackupBehind", "KatomicBackupGap", "KatomicBackupOnSomeNodesOnly",
@@ -34,7 +34,7 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
              "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
              "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader",
-             "KatomicClusterOverloaded"}
+             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling"}
 
 began = time.monotonic()
 
@@ -260,7 +260,8 @@ class Day:
             over.set()
             starving.join()
             load.terminate()
-        self.admin.delete_topics(["katomic-bench"])["katomic-bench"].result(30)
+        if "katomic-bench" in self.admin.list_topics(timeout=30).topics:
+            self.fail("the interrupted benchmark left its topic behind")
 
     @contextlib.contextmanager
     def slow_disks(self):
