@@ -23,7 +23,7 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 - Every group with members has metrics. Of the groups without members, only the 2,000 that committed last have them.
 - Groups get metrics for at most 10,000 partitions in all. Groups with members take precedence.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
-- Redpanda's published alert rules work, if the scrape job is named `redpanda`. Only the rule for the HTTP
+- Katomic exports the series that Redpanda's published alert rules need. Name the scrape job `redpanda`. The rule for the HTTP
   proxy's 3xx responses cannot fire, because the proxy never redirects.
 - The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
 - Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
