@@ -43,7 +43,8 @@ const GROUP_INTRODUCTION: &str = r#"
 ## Group settings
 
 Give a setting as `name=value` to [`katomic group config`](groups.md#settings-of-one-group).
-A name in brackets is the broker setting that supplies the default. Its `min` and `max` counterparts limit a group's value.
+A name in brackets is the broker setting that supplies the default.
+Broker settings with `min` or `max` in their names limit what a group may choose.
 
 | name | default | values | description |
 |---|---|---|---|
