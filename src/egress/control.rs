@@ -1,9 +1,9 @@
-//! Decides from a sequence of ticks how fast readers may be served, and whether the link is full. It reads no clock.
+//! Decides from a sequence of ticks how fast readers may be served, and whether the network is full. It reads no clock.
 //!
 //! - Without a queue, only the operator's limit applies.
-//! - A lasting queue shows the link's capacity. The rate then drops by a tenth whenever the queue is back, and
+//! - A lasting queue shows the network's capacity. The rate then drops by a tenth whenever the queue is back, and
 //!   otherwise rises slowly.
-//! - Pacing ends when the link turns out to be wider, when readers need less, or when it does not remove the queue.
+//! - Pacing ends when the network turns out to be wider, when readers need less, or when it does not remove the queue.
 //! - Both limits are for all of the node's bytes. Readers get what the others leave, and at least a tenth.
 
 use std::collections::VecDeque;
@@ -28,9 +28,9 @@ const RATE_MIN: f64 = 0.8;
 const WIDER: f64 = 1.15;
 const DRAINING: f64 = 1.1;
 const READERS_PART_MIN: f64 = 0.1;
-/// Readers with less of the link are not the cause of its queue.
+/// Readers with less of the network are not the cause of its queue.
 const CROWD_USE: f64 = 0.3;
-/// A link or a limit is full above this use.
+/// A network or a limit is full above this use.
 const FULL_USE: f64 = 0.8;
 /// The longest wait for the sockets to empty when pacing begins.
 const DRAIN_SECONDS_MAX: f64 = 1.0;
@@ -122,7 +122,7 @@ impl Control {
         let pause = (tick.signal.underway as f64 / capacity).min(DRAIN_SECONDS_MAX);
         let hold = CUT_TICKS + (pause / TICK.as_secs_f64()) as u32;
         self.pacing = Some(Pacing { capacity, rate: DOWN * capacity, hold, ..Pacing::default() });
-        tracing::debug!(bytes_per_second = capacity as u64, "a queue shows on the link: large responses are paced");
+        tracing::debug!(bytes_per_second = capacity as u64, "a queue shows on the network: large responses are paced");
         Duration::from_secs_f64(pause)
     }
 
@@ -154,7 +154,7 @@ impl Control {
         if !is_wider && !is_useless && pacing.unneeded < UNNEEDED_TICKS {
             return Some(pacing);
         }
-        // If less arrives than is allowed, the link has become narrower, and is measured again at once.
+        // If less arrives than is allowed, the network has become narrower, and is measured again at once.
         if is_useless && delivered >= 0.97 * pacing.rate {
             self.rest_ticks = REST_TICKS;
         }
@@ -184,7 +184,7 @@ impl Control {
         Some(self.left_of(rate).max(READERS_PART_MIN * rate))
     }
 
-    /// Returns whether the link, or the operator's limit, has been used up for a second.
+    /// Returns whether the network, or the operator's limit, has been used up for a second.
     pub fn is_full(&self) -> bool {
         self.is_full
     }
@@ -208,13 +208,13 @@ mod tests {
     use super::*;
     use crate::egress::signal::QUEUE_MAX;
 
-    const LINK: f64 = 10e6;
+    const NETWORK: f64 = 10e6;
 
-    /// A link with a queue of 100 ms, which Raft and readers use at these rates if they may.
+    /// A network with a queue of 100 ms, which Raft and readers use at these rates if they may.
     #[derive(Default)]
     struct Model {
         control: Control,
-        link: f64,
+        network: f64,
         readers: f64,
         raft: f64,
         queued: f64,
@@ -224,47 +224,47 @@ mod tests {
 
     impl Model {
         fn new(readers: f64) -> Self {
-            Self { link: LINK, readers, ..Self::default() }
+            Self { network: NETWORK, readers, ..Self::default() }
         }
 
-        /// Returns the readers' mean rate in links, and the mean wait in milliseconds.
+        /// Returns the readers' mean rate as a share of the capacity, and the mean wait in milliseconds.
         fn run(&mut self, seconds: u32) -> (f64, f64) {
             let (ticks, length) = (seconds * TICKS_A_SECOND, TICK.as_secs_f64());
             let (mut read, mut waited) = (0.0, 0.0);
             for _ in 0..ticks {
                 let allowed = self.control.readers_rate().unwrap_or(f64::MAX);
-                let room = self.link + (0.1 * self.link - self.queued) / length - self.raft;
+                let room = self.network + (0.1 * self.network - self.queued) / length - self.raft;
                 let fetched = self.readers.min(allowed).min(room).max(0.0);
                 let written = fetched + self.raft;
-                let delivered = self.link.min(written + self.queued / length);
+                let delivered = self.network.min(written + self.queued / length);
                 self.queued += (written - delivered) * length;
                 let (unpaced, has_waited) = (self.raft, allowed < self.readers);
                 let mut tick = Tick { delivered, written, fetched, unpaced, has_waited, ..self.given };
-                tick.signal.has_queue |= self.queued / self.link > QUEUE_MAX.as_secs_f64();
+                tick.signal.has_queue |= self.queued / self.network > QUEUE_MAX.as_secs_f64();
                 self.control.after(&tick);
-                (read, waited) = (read + fetched / self.link, waited + 1e3 * self.queued / self.link);
+                (read, waited) = (read + fetched / self.network, waited + 1e3 * self.queued / self.network);
             }
             (read / f64::from(ticks), waited / f64::from(ticks))
         }
     }
 
     #[test]
-    fn pacing_keeps_the_queue_short_and_the_link_used_as_its_capacity_changes() {
+    fn pacing_keeps_the_queue_short_and_the_network_used_as_its_capacity_changes() {
         let mut model = Model::new(f64::MAX);
-        for link in [LINK, 100.0 * LINK, LINK] {
-            (model.link, model.queued) = (link, 0.0);
+        for network in [NETWORK, 100.0 * NETWORK, NETWORK] {
+            (model.network, model.queued) = (network, 0.0);
             model.run(8);
             let (read, waited_ms) = model.run(20);
-            assert!(read > 0.9 && waited_ms < 2.0 && model.control.is_full(), "{link}: {read} {waited_ms}");
+            assert!(read > 0.9 && waited_ms < 2.0 && model.control.is_full(), "{network}: {read} {waited_ms}");
         }
-        model.readers = 0.5 * LINK;
+        model.readers = 0.5 * NETWORK;
         model.run(6);
         assert_eq!((model.control.readers_rate(), model.control.is_full()), (None, false));
     }
 
     #[test]
     fn a_queue_that_pacing_cannot_remove_costs_readers_little() {
-        let mut model = Model::new(0.3 * LINK);
+        let mut model = Model::new(0.3 * NETWORK);
         model.given.signal.has_queue = true;
         let (read, _) = model.run(120);
         assert!(read > 0.95 * 0.3, "{read}");
@@ -274,9 +274,9 @@ mod tests {
     fn pacing_goes_on_while_the_sockets_of_a_crowd_empty() {
         let (mut control, signal) = (Control::default(), Signal { has_queue: true, ..Signal::default() });
         for _ in 0..10 * TICKS_A_SECOND {
-            let written = control.readers_rate().unwrap_or(LINK);
+            let written = control.readers_rate().unwrap_or(NETWORK);
             control.after(&Tick {
-                delivered: LINK,
+                delivered: NETWORK,
                 written,
                 fetched: written,
                 watched: written,
@@ -284,7 +284,7 @@ mod tests {
                 ..Tick::default()
             });
         }
-        assert_eq!((control.readers_rate(), control.paces_watched()), (Some(RATE_MIN * LINK), true));
+        assert_eq!((control.readers_rate(), control.paces_watched()), (Some(RATE_MIN * NETWORK), true));
     }
 
     #[test]

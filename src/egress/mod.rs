@@ -1,4 +1,4 @@
-//! Shares the node's outgoing link: paces large fetch responses, and finds out when the link is full.
+//! Shares the node's outgoing bandwidth: paces large fetch responses, and finds out when the network is full.
 //!
 //! ```text
 //!  sockets ─ TCP_INFO ─▶ signal ─▶ control ─▶ bytes per second ─▶ bucket ─▶ turns of each connection's sender
@@ -6,8 +6,8 @@
 //!              probes of the other nodes
 //! ```
 //!
-//! Readers with a backlog fill every queue on the link, and Raft's entries and the responses to commits then wait
-//! behind their records. So large responses go slightly slower than the link, and only fetches ever wait here. See
+//! Readers with a backlog fill every queue on the network, and Raft's entries and the responses to commits then wait
+//! behind their records. So large responses go slightly slower than the network, and only fetches ever wait here. See
 //! decision 15 in `docs/decisions/`.
 //!
 //! Begin reading at `Egress::adjust`, which runs twenty times a second.
@@ -40,12 +40,12 @@ pub use sender::Sender;
 use signal::Signal;
 use socket::Socket;
 
-/// On a full link, a response takes this part of a second, so that a commit behind it waits less than one.
+/// On a full network, a response takes this part of a second, so that a commit behind it waits less than one.
 const RESPONSE_SECONDS: f64 = 0.75;
-/// However many readers share the link, a response may be this large. Smaller ones would escape the bucket.
+/// However many readers share the network, a response may be this large. Smaller ones would escape the bucket.
 const SHARE_BYTES_MIN: usize = 2 * sender::PACED_ABOVE;
 
-/// The outgoing link of one node.
+/// The outgoing bandwidth of one node.
 #[derive(Debug, Default)]
 pub(crate) struct Egress {
     bucket: Bucket,
@@ -58,7 +58,7 @@ pub(crate) struct Egress {
     sockets: Mutex<Vec<Arc<Socket>>>,
     /// The connections that wait for their turn.
     senders: AtomicUsize,
-    /// What each socket gets in a second while the link is full, and otherwise 0.
+    /// What each socket gets in a second while the network is full, and otherwise 0.
     socket_rate: AtomicU64,
     /// See `Control::paces_watched`.
     paces_watched: AtomicBool,
@@ -72,7 +72,7 @@ impl Egress {
         self.written[ResponseKind::Other as usize].fetch_add(bytes, Relaxed);
     }
 
-    /// Sets the peer addresses of the other nodes, whose paths show whether a queue is on this node's link.
+    /// Sets the peer addresses of the other nodes, whose paths show whether a queue is on this node's network.
     pub fn set_other_nodes(&self, addresses: &[SocketAddr]) {
         self.probes.lock().set_addresses(addresses, Instant::now());
     }
@@ -92,7 +92,7 @@ impl Egress {
         let (mut sockets, mut samples) = (std::mem::take(&mut *self.sockets.lock()), Vec::new());
         sockets.retain(|socket| socket.sample(now, &mut samples));
         self.sockets.lock().append(&mut sockets);
-        let signal = self.of_own_link(Signal::of(&samples, seconds), now);
+        let signal = self.of_own_network(Signal::of(&samples, seconds), now);
         let [other, small, watched, large] = self.written.each_ref().map(|bytes| bytes.swap(0, Relaxed));
         let (fetched, rate) = (small + watched + large, |bytes: u64| bytes as f64 / seconds);
         let tick = Tick {
@@ -118,8 +118,8 @@ impl Egress {
         });
     }
 
-    /// Drops the signs of a full link unless that link is this node's own.
-    fn of_own_link(&self, signal: Signal, now: Instant) -> Signal {
+    /// Drops the signs of a full network unless that network is this node's own.
+    fn of_own_network(&self, signal: Signal, now: Instant) -> Signal {
         let mut probes = self.probes.lock();
         probes.advance((signal.has_queue || signal.is_congested).then_some(signal.wait), now);
         if probes.is_queue_own() { signal } else { Signal { has_queue: false, is_congested: false, ..signal } }

@@ -1,6 +1,6 @@
-//! Finds out whether the readers' queue is on this node's own link: it is if packets to every other node wait too.
+//! Finds out whether the readers' queue is on this node's own network: it is if packets to every other node wait too.
 //!
-//! The readers' sockets cannot tell, because a branch office's slow link looks the same to them. A *probe* opens a TCP
+//! The readers' sockets cannot tell, because a branch office's slow line looks the same to them. A *probe* opens a TCP
 //! connection to another node's peer port, takes the round trip of the handshake, and closes it. Both kernels do that
 //! alone, so a paused or busy process does not look like a queue, as it would to a heartbeat.
 
@@ -132,7 +132,7 @@ mod tests {
             ("both are behind it", vec![(1, Some(90)), (40, Some(130))], true),
             ("one is down", vec![(1, Some(90)), (1, None)], true),
             ("both are down", vec![(1, None), (1, None)], false),
-            ("one has a full link of its own", vec![(1, Some(90)), (1, Some(1))], false),
+            ("one has a full network of its own", vec![(1, Some(90)), (1, Some(1))], false),
             ("both are distant", vec![(80, Some(80)), (90, Some(90))], false),
             ("their round trips vary", vec![(30, Some(40)), (30, Some(45))], false),
         ] {
@@ -151,7 +151,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_node_that_accepts_no_connection_still_shows_that_the_link_is_free() {
+    fn a_node_that_accepts_no_connection_still_shows_that_the_network_is_free() {
         let (paused, mut probes) = (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), Probes::default());
         probes.set_addresses(&[paused.local_addr().unwrap()], Instant::now());
         crate::testing::until("a probe is answered", || {

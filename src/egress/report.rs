@@ -17,7 +17,7 @@ pub struct ReadReport {
     pub sent_bytes: u64,
     /// Its heavy connections.
     pub readers: usize,
-    /// Its link, or its limit, is used up.
+    /// Its network, or its limit, is used up.
     pub is_full: bool,
     /// The rate for large responses, while they are paced.
     pub limit_bytes_per_second: Option<u64>,
@@ -32,7 +32,7 @@ pub struct ReadReport {
 /// Why a reader changes its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MoveReason {
-    /// The leader's link is full.
+    /// The leader's network is full.
     NetworkFull,
     /// A follower is in the reader's rack.
     Rack,

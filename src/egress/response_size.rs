@@ -1,6 +1,6 @@
 //! Limits a response to what its connection's network carries in about a second.
 //!
-//! One response holds all of a consumer's partitions, up to 50 MB. On a slow link it can outlast the client's timeout,
+//! One response holds all of a consumer's partitions, up to 50 MB. On a slow path it can outlast the client's timeout,
 //! and is then dropped and fetched again without end. Only the time for which a response was underway counts. The time
 //! until the next fetch does not, because it includes the application's work.
 
@@ -15,7 +15,7 @@ const FIRST_BYTES: usize = 256 << 10;
 const MEASURED_BYTES_MIN: usize = FIRST_BYTES / 2;
 /// The lowest limit afterwards. Kafka returns as much for one partition.
 const BYTES_MIN: usize = 1 << 20;
-/// A proxy's buffer or a policer's burst can hide a slow link from a small response. So the limit is at most
+/// A proxy's buffer or a policer's burst can hide a slow network from a small response. So the limit is at most
 /// `GROWTH_MAX` times the largest response so far, or this size.
 const SECOND_BYTES: usize = 8 << 20;
 const GROWTH_MAX: usize = 4;

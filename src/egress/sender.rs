@@ -1,4 +1,4 @@
-//! One connection's use of the link: it counts what the connection writes, and gets the turns of its large responses.
+//! One connection's use of the network: it counts the bytes written, and gets the turns of its large responses.
 
 use std::os::fd::RawFd;
 use std::pin::Pin;
@@ -13,7 +13,7 @@ use super::socket::Socket;
 use super::{Egress, ResponseSize};
 
 pub(super) const PACED_ABOVE: usize = 16 << 10;
-/// A smaller response has too few segments to say anything about the link.
+/// A smaller response has too few segments to say anything about the network.
 const WATCHED_ABOVE: usize = 4 << 10;
 
 /// How a response is treated.
@@ -22,7 +22,7 @@ pub(crate) enum ResponseKind {
     /// It answers no fetch.
     Other,
     Small,
-    /// Its socket is sampled. It waits for the bucket only if such responses fill the link.
+    /// Its socket is sampled. It waits for the bucket only if such responses fill the network.
     Watched,
     /// Its socket is sampled, and it waits for the bucket.
     Large,
@@ -38,7 +38,7 @@ impl ResponseKind {
     }
 }
 
-/// A connection's access to the node's outgoing link. The default has a link of its own, without any limit.
+/// A connection's access to the node's outgoing bandwidth. The default shares it with no other, and has no limit.
 #[derive(Debug, Default)]
 pub struct Sender {
     egress: Arc<Egress>,

@@ -4,7 +4,7 @@
 //!
 //! | measure | too high if |
 //! |---|---|
-//! | the rise of the round trip above its minimum, for half of the bytes | most bytes go to readers behind slow links |
+//! | the rise of the round trip above its minimum, for half of the bytes | most bytes go to readers behind slow paths |
 //! | the shortest round trip of any socket | all readers are distant |
 //! | the bytes in flight divided by their rate | a reader has vanished |
 //!
@@ -98,7 +98,7 @@ mod tests {
             ("one connected behind the queue", vec![queued, queued, reader(50, 50)], true),
             ("one has stalled", vec![queued, Sample { delivered: 0, ..near }], true),
             ("all are distant", vec![reader(80, 81), reader(30, 31)], false),
-            ("most share a slow link of their own", vec![queued, queued, queued, near], false),
+            ("most share a slow network of their own", vec![queued, queued, queued, near], false),
             ("the client reads slowly", vec![Sample { is_client_slow: true, ..queued }], false),
             ("the queue has just gone", vec![Sample { in_flight: 0, ..queued }], false),
         ] {

@@ -13,11 +13,11 @@ use super::{ResponseSize, TICK};
 const COUNTERS_VALID_FOR: Duration = Duration::from_secs(2);
 /// For this long after its window was half closed, a socket's round trips may include the client's own delay.
 const SLOW_CLIENT_FOR: Duration = Duration::from_millis(500);
-/// A socket that fills a link loses a segment at least this often.
+/// A socket that fills a network loses a segment at least this often.
 const LOSSY_FOR: Duration = Duration::from_secs(2);
 /// A receiver may hold back the acknowledgement of this many segments.
 const DELAYED_SEGMENTS: u32 = 2;
-/// A receiver that reads slowly but steadily may be a proxy before a slow link. Its responses may take this many times
+/// A receiver that reads slowly but steadily may be a proxy before a slow path. Its responses may take this many times
 /// as long as on a slow network, which is still below the clients' timeouts.
 const SLOW_READER_FACTOR: u32 = 5;
 /// A receiver that has read nothing for this long is busy with other work, and that time does not count.

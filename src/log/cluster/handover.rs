@@ -50,7 +50,7 @@ fn rack_of(metrics: &RaftMetrics, id: u64) -> Option<&str> {
 }
 
 /// What a leader remembers between two checks.
-struct Tenure {
+struct Leadership {
     term: Term,
     began: Instant,
     /// When it was last fit.
@@ -82,18 +82,18 @@ impl Membership {
     /// Hands over whenever this node leads and another one should. Runs until the runtime stops.
     pub(in crate::log) async fn hand_over_when_due(self: Arc<Self>) {
         let fitness = &self.transfer.sequencer.fitness;
-        let mut last: Option<Tenure> = None;
+        let mut last: Option<Leadership> = None;
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let Some(term) = self.transfer.sequencer.serving() else {
                 fitness.set_overloaded(None);
                 continue;
             };
-            last.take_if(|tenure| tenure.term != term);
+            last.take_if(|leadership| leadership.term != term);
             let now = Instant::now();
-            let tenure =
-                last.get_or_insert_with(|| Tenure { term, began: now, fit_at: now, checked: Default::default() });
-            let decision = self.decide_handover(tenure);
+            let leadership =
+                last.get_or_insert_with(|| Leadership { term, began: now, fit_at: now, checked: Default::default() });
+            let decision = self.decide_handover(leadership);
             fitness.set_overloaded(if let Decision::Overloaded(cause) = decision { Some(cause) } else { None });
             match decision {
                 Decision::Stay | Decision::Overloaded(_) => {}
@@ -107,10 +107,10 @@ impl Membership {
         }
     }
 
-    fn decide_handover(&self, tenure: &mut Tenure) -> Decision {
+    fn decide_handover(&self, leadership: &mut Leadership) -> Decision {
         let own = self.transfer.sequencer.fitness.own();
         if own.unfit.is_none() {
-            tenure.fit_at = Instant::now();
+            leadership.fit_at = Instant::now();
         }
         let HandoverSettings { is_enabled, preference } = self.transfer.settings();
         if !is_enabled || (own.unfit.is_none() && preference == LeaderPreference::default()) {
@@ -118,20 +118,20 @@ impl Membership {
         }
         // A copy, because the state's lock must not be taken while Raft's metrics are borrowed.
         let metrics = self.metrics(RaftMetrics::clone);
-        if tenure.checked != preference {
+        if leadership.checked != preference {
             if preference.matches_none(metrics.membership_config.voter_ids().map(|id| rack_of(&metrics, id))) {
                 let preference = preference.to_string();
                 tracing::warn!(preference, "default_leaders_preference has no effect: no voter has one of its racks");
             }
-            tenure.checked = preference.clone();
+            leadership.checked = preference.clone();
         }
         let mut others = self.transfer.other_voters(&metrics, &preference);
         others.iter_mut().for_each(|voter| voter.is_in_sync &= !self.peers.cross_check().is_suspect(voter.id));
         decide(&Situation {
             own,
             own_rack_rank: preference.rank(rack_of(&metrics, self.me())),
-            unfit_ms: tenure.fit_at.elapsed().as_millis() as u64,
-            led_ms: tenure.began.elapsed().as_millis() as u64,
+            unfit_ms: leadership.fit_at.elapsed().as_millis() as u64,
+            led_ms: leadership.began.elapsed().as_millis() as u64,
             others,
             voter_sets: metrics.membership_config.membership().get_joint_config().clone(),
         })

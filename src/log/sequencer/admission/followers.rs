@@ -1,6 +1,6 @@
-//! Holds bulk while a voter falls behind because the others take its share of the leader's link.
+//! Holds bulk while a voter falls behind because the others take its share of the leader's network.
 //!
-//! TCP shares a full link unevenly. Commits follow the faster voter, so the slower one would fall behind without limit,
+//! TCP shares bandwidth unevenly. Commits follow the faster voter, so the slower one would fall behind without limit,
 //! and writes would wait for it once the faster one fails.
 //!
 //! A voter that is slow by itself must not set the pace. The hold shows which kind it is: once the others have all
@@ -17,7 +17,7 @@ use crate::log::raft::commit_times::Lag;
 const HOLD_FROM: Duration = Duration::from_millis(500);
 /// A voter with this lag is not in sync. It is not waited for, because it may need minutes.
 const HOLD_BELOW: Duration = Duration::from_secs(2);
-/// Fewer missing bytes than this do not come from a full link.
+/// Fewer missing bytes than this do not come from a full network.
 const HOLD_BYTES_MIN: u64 = 512 << 10;
 /// A voter has a backlog if it lacks an entry that was committed this long before its previous acknowledgement. One
 /// with slow syncs has none: each sync covers all that arrived before it.
@@ -28,10 +28,10 @@ const PIPELINE_FULL_ENTRIES: u64 = PEER_APPENDS_MAX as u64 / 4;
 /// The shortest and the usual time over which a rate is measured.
 const MEASURED_US_MIN: u64 = 200_000;
 const MEASURED_US: u64 = 1_000_000;
-/// With the link to itself, a starved voter reaches the sum of its own rate and that of the commits, and a slow one
+/// With the network to itself, a starved voter reaches the sum of its own rate and that of the commits, and a slow one
 /// less than half of it. This percentage of the sum separates them.
 const STARVED_PERCENT: u64 = 65;
-/// A voter that has the link to itself and acknowledges nothing for this long is slow.
+/// A voter that has the network to itself and acknowledges nothing for this long is slow.
 const SILENT_US: u64 = 400_000;
 /// A slow voter is not waited for during the next of these times. The first is short, because one measurement can err.
 const IGNORED_US: [u64; 4] = [1_000_000, 4_000_000, 15_000_000, 60_000_000];
@@ -60,9 +60,9 @@ struct Ack {
 
 #[derive(Debug)]
 struct Hold {
-    /// The bytes a second that the voter must reach with the link to itself.
+    /// The bytes a second that the voter must reach with the network to itself.
     rate_min: u64,
-    /// Since when it has the link to itself.
+    /// Since when it has the network to itself.
     alone_since_us: Option<u64>,
     /// The acknowledgement from which its rate is measured.
     measured_from: Option<Ack>,
@@ -115,7 +115,7 @@ impl Follower {
         }
         if is_starved == Some(false) || now.lag.time < HOLD_FROM {
             self.hold = None;
-            // The rates during a hold are not those of a shared link.
+            // The rates during a hold are not those of a shared network.
             self.acks.drain(..self.acks.len().saturating_sub(1));
         }
     }
@@ -149,7 +149,7 @@ impl Follower {
 }
 
 impl Hold {
-    /// Returns whether a voter that has the link to itself was starved, if that shows now.
+    /// Returns whether a voter that has the network to itself was starved, if that shows now.
     fn judge(&mut self, now: Ack, is_ack: bool, last_ack_us: u64) -> Option<bool> {
         let alone_since_us = *self.alone_since_us.get_or_insert(now.at_us);
         if !is_ack {

@@ -1,4 +1,4 @@
-//! Runs the policy in front of a model of the log: one link of a given bandwidth, and then a fixed delay.
+//! Runs the policy in front of a model of the log: one network of a given bandwidth, and then a fixed delay.
 
 use super::*;
 
@@ -36,7 +36,7 @@ struct Model {
     bandwidth: u64,
     round_us: u64,
     now_us: u64,
-    link_free_us: u64,
+    network_free_us: u64,
     events: BTreeMap<(u64, u64), Event>,
     numbered: u64,
 }
@@ -51,7 +51,8 @@ struct Got {
 impl Model {
     fn new(bandwidth: u64, round_us: u64, jobs: &[Job]) -> Self {
         let (admission, events, jobs) = (Admission::new(), BTreeMap::new(), jobs.to_vec());
-        let mut model = Self { admission, jobs, bandwidth, round_us, now_us: 0, link_free_us: 0, events, numbered: 0 };
+        let mut model =
+            Self { admission, jobs, bandwidth, round_us, now_us: 0, network_free_us: 0, events, numbered: 0 };
         for (number, job) in model.jobs.clone().into_iter().enumerate() {
             for at in 0..job.connections * job.depth {
                 model.at(0, Event::Send(number, 1_000 * (number as u64 + 1) + at % job.connections));
@@ -68,8 +69,8 @@ impl Model {
     fn propose(&mut self, pass: Option<Pass>, sent: Option<Sent>) {
         let (ticket, bytes) = (Ticket(self.numbered), sent.map_or(20, |(job, ..)| self.jobs[job].bytes));
         self.admission.proposed(self.now_us, ticket, bytes, pass);
-        self.link_free_us = self.link_free_us.max(self.now_us) + bytes / self.bandwidth;
-        self.at(self.link_free_us + self.round_us, Event::Commit(ticket, sent));
+        self.network_free_us = self.network_free_us.max(self.now_us) + bytes / self.bandwidth;
+        self.at(self.network_free_us + self.round_us, Event::Commit(ticket, sent));
     }
 
     /// Runs for twice this long, and measures the second half.
@@ -115,7 +116,7 @@ impl Model {
 }
 
 #[test]
-fn a_small_write_waits_for_a_few_rounds_and_two_entries_on_any_link() {
+fn a_small_write_waits_for_a_few_rounds_and_two_entries_on_any_network() {
     for (bandwidth, round_us) in [(170, 1_000), (12, 1_000), (1_000, 300), (170, 21_000), (12, 21_000), (50, 100_000)] {
         for connections in [1, 4] {
             let got = Model::new(bandwidth, round_us, &[SMALL, Job { connections, ..BULK }]).run(30);
