@@ -299,7 +299,7 @@ impl Leader {
         cx.out
     }
 
-    /// Runs the timers that are due: transaction timeouts, promotions, idle grants, group timers, outbox flushes,
+    /// Runs the timers that are due: transaction timeouts, moves to the log, idle grants, group timers, outbox flushes,
     /// locks of records, expiry.
     pub fn handle_timeout(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
         let Role::Leading(term) = self.role else { return Vec::new() };

@@ -33,7 +33,7 @@ pub(crate) enum AbortCause {
     OffsetsRead,
     /// Its commit was refused when it was applied.
     Refused,
-    /// Its begin marker or a step of its promotion did not reach the log.
+    /// Its begin marker or a step of its move did not reach the log.
     EntryLost,
     /// The ACLs denied one of its batches.
     Denied,

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 
-use super::stage::Stage;
 use super::stage::steps::Steps;
+use super::stage::{Place, Stage};
 use super::stages::StageHandler;
 use super::{Transactions, validate_producer};
 use crate::leader::EventContext;
@@ -35,7 +35,7 @@ impl StageHandler<'_> {
         response: Response,
     ) {
         let is_early = |stage: &Stage| {
-            let is_open_in_log = stage.steps.as_ref().is_some_and(|steps| steps.named().is_some());
+            let is_open_in_log = stage.place.steps().is_some_and(|steps| steps.named().is_some());
             stage.is_live()
                 && cx.machine.feature_level() >= FeatureLevel::RESTARTS
                 && (is_open_in_log || caller.repeats_unconfirmed_commits())
@@ -59,7 +59,7 @@ impl Transactions {
         }
         if self.stage_mut(id).is_none() {
             let mut stage = Stage::new(old.producer, self.next_number(), cx.now, old.deadline_ms);
-            (stage.gated, stage.skips_unknown, stage.steps) = (true, true, Some(Steps::default()));
+            (stage.is_tv1, stage.skips_unknown, stage.place) = (true, true, Place::Logged(Steps::default()));
             self.entry(id).stage = Some(Box::new(stage));
             self.list(id);
         }

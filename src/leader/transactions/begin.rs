@@ -26,7 +26,7 @@ impl TransactionHandler<'_> {
             stage.active_ms = cx.now.mono_ms;
         }
         self.stage_handler().advance_acks(cx, id);
-        self.promote_if_large(cx, id);
+        self.move_if_large(cx, id);
         self.run_queue(cx, id);
     }
 
@@ -38,8 +38,8 @@ impl TransactionHandler<'_> {
             stage.acks.drain(..).for_each(|ack| cx.reply(ack.token, Response::Refused(refusal)));
             if stage.acknowledged && stage.streamed.is_some() {
                 // It began as TV2, so its grant and the standby cover it until the log has it.
-                self.stage_handler().promote(cx, id);
-            } else if stage.acknowledged || stage.steps.is_some() {
+                self.stage_handler().move_to_log(cx, id);
+            } else if stage.acknowledged || !stage.place.is_memory() {
                 // A stage with steps was aborted meanwhile, and the log gets that abort.
                 self.stage_handler().abort_stage(cx, id, AbortCause::EntryLost);
             } else {

@@ -133,7 +133,7 @@ impl TransactionHandler<'_> {
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_deref();
         // An in-memory TV2 transaction has its grant already, and keeps it. A TV1 grant ends with each transaction.
-        let grants = is_busy && (is_restartable || bump && stage.is_some_and(|stage| stage.steps.is_some()));
+        let grants = is_busy && (is_restartable || bump && stage.is_some_and(|stage| !stage.place.is_memory()));
         let mut held = Vec::new();
         let mut command = match stage.filter(|_| request.commit) {
             Some(stage) => {

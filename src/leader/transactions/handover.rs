@@ -1,17 +1,15 @@
 //! Prepares a planned stop or leadership transfer, so that open transactions continue under the next leader.
 //!
-//! While the leader drains, it promotes its in-memory transactions, revokes its grants and logs every new transaction.
-//! It keeps serving clients.
+//! The leader [drains](super::drain), and keeps serving clients meanwhile.
 //!
 //! `memory` staging has no grants. There the leader finally proposes a list of the transactions that it could not
-//! promote, and stages nothing more in its term. The next leader treats only the listed ones as lost
+//! move, and stages nothing more in its term. The next leader treats only the listed ones as lost
 //! (`state/handover.rs`).
 
 use std::sync::Arc;
 
 use super::Transactions;
 use super::placement::Mode;
-use super::stage::Stage;
 use super::stages::StageHandler;
 use crate::config::limits;
 use crate::leader::EventContext;
@@ -20,35 +18,25 @@ use crate::leader::request::Response;
 use crate::state::command::{Command, HandOver};
 use crate::types::Refusal;
 
-/// How often a draining leader checks for what it could not promote or revoke before.
-const DRAIN_EVERY_MS: u64 = 10;
-
 /// The progress of a planned stop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::leader) enum HandoverState {
     /// No stop is planned.
     #[default]
     NotStarted,
-    /// New transactions are logged. The remaining work is checked at `check_ms`.
-    Draining { check_ms: u64 },
+    /// The leader empties its memory.
+    Draining,
     /// The list is proposed. Transactional requests are refused for the rest of the term, even if the transfer fails.
     HandedOver,
 }
 
 impl StageHandler<'_> {
-    /// Promotes every stage and revokes every grant for which that is possible now.
-    pub(super) fn drain(&mut self, cx: &mut EventContext<'_>) {
-        self.transactions.handover = HandoverState::Draining { check_ms: cx.now.mono_ms + DRAIN_EVERY_MS };
-        self.promote_all(cx);
-        self.revoke_grants(cx);
-    }
-
     /// Under `memory` staging, refuses the queued requests and proposes the list. Otherwise only drains.
     pub fn hand_over(&mut self, cx: &mut EventContext<'_>) {
         if self.transactions.mode(cx.machine) != Mode::Memory {
             return self.transactions.begin_drain();
         }
-        self.transactions.handover = HandoverState::HandedOver;
+        (self.transactions.handover, self.transactions.drain.due_ms) = (HandoverState::HandedOver, None);
         let queues =
             self.transactions.by_id.values_mut().flat_map(|transaction| std::mem::take(&mut transaction.queue));
         queues.for_each(|queued| cx.reply(queued.token, Response::Refused(Refusal::NotLeader)));
@@ -59,7 +47,7 @@ impl StageHandler<'_> {
     /// has the effect of a crash.
     fn list_open(&mut self, cx: &mut EventContext<'_>) {
         let stages = self.transactions.staged().filter_map(|(id, txn)| Some((id, txn.stage.as_deref()?)));
-        let lost = stages.filter(|(_, stage)| !stage.is_logged());
+        let lost = stages.filter(|(_, stage)| !stage.place.is_logged());
         let open: Vec<_> = lost.map(|(id, stage)| (id.to_string(), stage.producer)).collect();
         let bytes: usize = open.iter().map(|(id, _)| id.len() + limits::STAGED_OVERHEAD_BYTES).sum();
         if bytes <= limits::HAND_OVER_BYTES_MAX {
@@ -72,20 +60,12 @@ impl Transactions {
     /// Starts to drain, with a timer that is due at once.
     pub fn begin_drain(&mut self) {
         if self.handover == HandoverState::NotStarted {
-            self.handover = HandoverState::Draining { check_ms: 0 };
+            (self.handover, self.drain.due_ms) = (HandoverState::Draining, Some(0));
         }
     }
 
     pub(super) fn is_draining(&self) -> bool {
         self.handover != HandoverState::NotStarted
-    }
-
-    /// Returns when draining continues.
-    pub(super) fn drain_ms(&self) -> Option<u64> {
-        match self.handover {
-            HandoverState::Draining { check_ms } => Some(check_ms),
-            HandoverState::NotStarted | HandoverState::HandedOver => None,
-        }
     }
 
     /// Returns whether every live stage is logged, and only ids with an aborted stage still have a grant.
@@ -94,14 +74,15 @@ impl Transactions {
             let transaction = self.by_id.get(id).filter(|transaction| transaction.pending_end.is_none());
             transaction.and_then(|transaction| transaction.stage.as_deref()).is_some_and(|stage| !stage.is_live())
         };
-        self.by_number.values().filter_map(|id| self.live(id)).all(Stage::is_logged)
+        self.by_number.values().filter_map(|id| self.live(id)).all(|stage| stage.place.is_logged())
             && self.placement.granted.iter().all(is_aborted)
     }
 
     /// Stops draining, unless the list is proposed already.
     pub fn end_drain(&mut self) {
-        if self.drain_ms().is_some() {
+        if self.handover == HandoverState::Draining {
             self.handover = HandoverState::NotStarted;
+            self.drain.due_ms.take_if(|_| !self.drain.is_exposed);
         }
     }
 }

@@ -11,13 +11,14 @@ mod begin;
 mod by_id;
 pub(super) mod connections;
 pub mod describe;
+mod drain;
 mod end_txn;
 mod handover;
 pub(super) mod init_producer_id;
 pub(super) mod logged;
+mod moves;
 pub(super) mod placement;
 mod principals;
-mod promotion;
 mod queries;
 pub(super) mod queue;
 mod rehearsal;
@@ -40,13 +41,14 @@ use crate::types::{ConnectionId, ProducerIdAndEpoch, Refusal, TopicPartition};
 use aborts::Aborts;
 use by_id::ById;
 use connections::{Class, Newest};
+use drain::Drain;
 use handover::HandoverState;
 use placement::{Activity, Placement, StagingStats};
 use principals::PrincipalBytes;
 use stage::steps::Steps;
 use stage::{Begin, Stage, Usage};
 use standby::Stream;
-use standby::protection::Protection;
+use standby::protection::Cover;
 
 /// An EndTxn or InitProducerId in flight.
 #[derive(Debug)]
@@ -113,7 +115,7 @@ impl Transaction {
     /// Returns whether a proposal of this id timed out and its result is still unknown.
     pub fn is_blocked(&self) -> bool {
         let is_unknown = |stage: &Stage| {
-            matches!(stage.begin, Begin::Unknown(_)) || stage.steps.as_ref().is_some_and(Steps::is_in_doubt)
+            matches!(stage.begin, Begin::Unknown(_)) || stage.place.steps().is_some_and(Steps::is_in_doubt)
         };
         self.pending_end.as_ref().is_some_and(|pending_end| pending_end.unknown)
             || self.stage.as_deref().is_some_and(is_unknown)
@@ -145,8 +147,8 @@ pub(super) struct Transactions {
     deadlines: BTreeSet<(u64, u64)>,
     /// By group, the ids that have staged its offsets, in a live stage or in one whose abort is not logged yet.
     by_group: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// In-memory stages by the time at which they are checked for promotion.
-    promotions: BTreeSet<(u64, u64)>,
+    /// In-memory stages by the time at which they are checked for a move.
+    move_checks: BTreeSet<(u64, u64)>,
     /// The sum over all stages.
     usage: Usage,
     /// The bytes of the live stages, by the principal that first produced to each.
@@ -154,9 +156,11 @@ pub(super) struct Transactions {
     last_number: u64,
     placement: Placement,
     handover: HandoverState,
+    drain: Drain,
     /// Present once this term has a standby.
     stream: Option<Stream>,
-    protection: Protection,
+    /// Which voters hold it.
+    cover: Cover,
     /// The ids whose next commit gets the abortable error.
     rehearsals: BTreeSet<Arc<str>>,
     pub staging: StagingSettings,
@@ -229,9 +233,9 @@ impl Transactions {
         Some(result)
     }
 
-    /// Returns when the next stage is checked for promotion.
-    pub fn next_promotion_ms(&self) -> Option<u64> {
-        self.promotions.first().map(|(check_ms, _)| *check_ms)
+    /// Returns when the next stage is checked for a move.
+    pub fn next_move_ms(&self) -> Option<u64> {
+        self.move_checks.first().map(|(check_ms, _)| *check_ms)
     }
 
     /// Notes that the id's client is not silent.
@@ -241,19 +245,19 @@ impl Transactions {
         }
     }
 
-    /// Sets the promotion timer of a stage that has none.
-    pub fn check_promotion_at(&mut self, id: &str, check_ms: u64) {
+    /// Sets the timer for the move of a stage that has none.
+    pub fn check_move_at(&mut self, id: &str, check_ms: u64) {
         let Some(stage) = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut()) else {
             return;
         };
-        stage.promotion_check_ms = Some(check_ms);
-        self.promotions.insert((check_ms, stage.number));
+        stage.move_check_ms = Some(check_ms);
+        self.move_checks.insert((check_ms, stage.number));
     }
 
-    /// Takes the next promotion timer that is due, and returns its id.
-    pub fn take_due_promotion(&mut self, now_ms: u64) -> Option<Arc<str>> {
-        self.next_promotion_ms().filter(|check_ms| *check_ms <= now_ms)?;
-        let (_, number) = self.promotions.pop_first()?;
+    /// Takes the next timer for a move that is due, and returns its id.
+    pub fn take_due_move(&mut self, now_ms: u64) -> Option<Arc<str>> {
+        self.next_move_ms().filter(|check_ms| *check_ms <= now_ms)?;
+        let (_, number) = self.move_checks.pop_first()?;
         self.by_number.get(&number).cloned()
     }
 
@@ -289,8 +293,8 @@ impl Transactions {
         let Some(stage) = self.by_id.get(id).and_then(|transaction| transaction.stage.as_deref()) else { return };
         self.by_number.remove(&stage.number);
         self.deadlines.remove(&(stage.deadline_ms, stage.number));
-        if let Some(check_ms) = stage.promotion_check_ms {
-            self.promotions.remove(&(check_ms, stage.number));
+        if let Some(check_ms) = stage.move_check_ms {
+            self.move_checks.remove(&(check_ms, stage.number));
         }
         self.usage.replace(stage.usage(), Usage::default());
         self.by_principal.remove(stage);

@@ -5,7 +5,7 @@
 //! the third commit and shows the next leader that a transaction may have been lost. A TV1 producer needs no grant,
 //! because each of its in-memory transactions writes a begin marker, unless its id is restartable (`restartable.rs`).
 //!
-//! A grant is revoked by InitProducerId, by a promotion, when its id is idle or becomes one that is always logged,
+//! A grant is revoked by InitProducerId, by a move, when its id is idle or becomes one that is always logged,
 //! before a planned stop, and when the standby is incomplete (`standby/protection.rs`).
 
 use std::collections::BTreeSet;
@@ -55,7 +55,7 @@ pub(crate) struct StagingStats {
     /// Commits of logged transactions by reason, in the order of [`LoggedReason::NAMES`].
     pub logged_reasons: [u64; LoggedReason::NAMES.len()],
     /// Transactions moved from memory to the log.
-    pub promotions: u64,
+    pub moves: u64,
     /// Duplicates that logged transactions stored, because the original was committed after their step.
     pub stored_duplicates: u64,
     /// Gauge: bytes of open logged transactions.
@@ -77,7 +77,30 @@ pub(in crate::leader) struct Activity {
     pub logged: Option<LoggedReason>,
 }
 
+/// How a transaction that ends counts towards its producer being busy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pace {
+    /// It stayed in memory, so the producer stays busy.
+    InMemory,
+    /// It is a short, logged commit.
+    Short,
+    /// It ends the row of short commits.
+    Other,
+}
+
 impl Activity {
+    /// Counts an EndTxn. Returns whether the producer is busy afterwards.
+    fn count(&mut self, now_ms: u64, pace: Pace) -> bool {
+        self.short_commits = match pace {
+            Pace::InMemory => BUSY_AFTER_COMMITS,
+            Pace::Short if self.is_idle(now_ms) => 1,
+            Pace::Short => (self.short_commits + 1).min(BUSY_AFTER_COMMITS),
+            Pace::Other => 0,
+        };
+        self.ended_ms = now_ms;
+        self.is_busy(now_ms)
+    }
+
     /// Resets the count, so that the producer is no longer busy.
     pub fn reset(&mut self) {
         self.short_commits = 0;
@@ -161,43 +184,39 @@ impl StageHandler<'_> {
         let listed = self.transactions.by_number.values().filter(|id| self.transactions.is_listed(id));
         let listed: Vec<Arc<str>> = listed.cloned().collect();
         for id in listed {
-            self.promote_if_capacity(cx, &id);
+            self.move_if_capacity(cx, &id);
         }
         self.revoke_grants(cx);
     }
 
     /// Notes an EndTxn that is about to be proposed. Returns whether the producer is busy afterwards.
     pub(super) fn note_end(&mut self, cx: &EventContext<'_>, id: &Arc<str>, caller: &Caller, commit: bool) -> bool {
-        let (now_ms, threshold_ms, mode) =
-            (cx.now.mono_ms, self.transactions.placement.threshold_ms(), self.transactions.mode(cx.machine));
+        let is_auto = self.transactions.mode(cx.machine) == Mode::Auto;
         let lasting = self.transactions.lasting_reason(cx.machine, id, caller);
-        let transaction = self.transactions.entry(id);
-        let stage = transaction.live();
-        let in_memory = stage.is_some_and(|stage| stage.steps.is_none());
-        // A transaction in send order is always logged, so memory would only cost the next one a promotion.
-        let has_send_order = cx.machine.open().get(id).is_some();
-        let short = commit && !has_send_order && stage.is_some_and(|stage| now_ms < stage.opened_ms + threshold_ms);
-        let reason = lasting.unwrap_or(match stage {
-            _ if has_send_order => LoggedReason::SendOrder,
-            Some(stage) if mode == Mode::Memory || stage.bytes > self.settings.entry_bytes_max => LoggedReason::Large,
-            _ if short => LoggedReason::NotBusy,
-            _ => LoggedReason::Slow,
-        });
-        let (activity, eligible) = (&mut transaction.activity, lasting.is_none());
+        let in_memory = self.transactions.live(id).is_some_and(|stage| stage.place.is_memory());
+        let is_short = commit && self.transactions.is_short(cx, id);
+        let reason = (!in_memory).then(|| lasting.unwrap_or_else(|| self.passing_reason(cx, id, is_short)));
+        let activity = &mut self.transactions.entry(id).activity;
         if commit {
-            activity.logged = (!in_memory).then_some(reason);
+            activity.logged = reason;
         }
-        if mode != Mode::Auto {
-            return false;
-        }
-        activity.short_commits = match (eligible, in_memory, short) {
-            (true, true, _) => BUSY_AFTER_COMMITS,
-            (true, false, true) if activity.is_idle(now_ms) => 1,
-            (true, false, true) => (activity.short_commits + 1).min(BUSY_AFTER_COMMITS),
-            (true, false, false) | (false, ..) => 0,
+        let pace = match (lasting, in_memory, is_short) {
+            (None, true, _) => Pace::InMemory,
+            (None, false, true) => Pace::Short,
+            (None, false, false) | (Some(_), ..) => Pace::Other,
         };
-        activity.ended_ms = now_ms;
-        activity.is_busy(now_ms)
+        is_auto && activity.count(cx.now.mono_ms, pace)
+    }
+
+    /// Returns why the id's open transaction was logged, although its producer could be busy.
+    fn passing_reason(&self, cx: &EventContext<'_>, id: &str, is_short: bool) -> LoggedReason {
+        let is_memory_staging = self.transactions.mode(cx.machine) == Mode::Memory;
+        match self.transactions.live(id) {
+            _ if cx.machine.open().get(id).is_some() => LoggedReason::SendOrder,
+            Some(stage) if is_memory_staging || stage.bytes > self.settings.entry_bytes_max => LoggedReason::Large,
+            _ if is_short => LoggedReason::NotBusy,
+            _ => LoggedReason::Slow,
+        }
     }
 
     /// Revokes the grants of idle and listed ids, or of all ids before a planned stop and without a standby.
@@ -243,7 +262,7 @@ impl Transactions {
         StagingStats { logged_bytes, aborts: self.aborts.counts, ..self.staging_stats }
     }
 
-    /// Returns the mode in effect. Feature level 0 has neither grants nor promotion, so everything is logged there.
+    /// Returns the mode in effect. Feature level 0 has neither grants nor moves, so everything is logged there.
     pub(super) fn mode(&self, machine: &Machine) -> Mode {
         if machine.feature_level() < FeatureLevel::RESTARTS { Mode::Replicated } else { self.placement.mode }
     }
@@ -260,6 +279,13 @@ impl Transactions {
                 busy && (tv1 || transactions.grant(id) == Some(cx.term))
             }
         }
+    }
+
+    /// Returns whether the id's open transaction counts as short if it commits now.
+    fn is_short(&self, cx: &EventContext<'_>, id: &str) -> bool {
+        // A transaction in send order is always logged, so memory would only cost the next one a move.
+        cx.machine.open().get(id).is_none()
+            && self.live(id).is_some_and(|stage| cx.now.mono_ms < stage.opened_ms + self.placement.threshold_ms())
     }
 
     /// Returns why this producer's transactions are logged however it behaves.

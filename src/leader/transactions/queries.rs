@@ -19,7 +19,7 @@ impl Transactions {
 
     /// Returns the size of the entry that would commit the id's transaction, if that is open and in memory.
     pub fn bytes_in_memory(&self, id: &str) -> Option<usize> {
-        self.live(id).filter(|stage| stage.steps.is_none()).map(|stage| stage.entry_bytes)
+        self.live(id).filter(|stage| stage.place.is_memory()).map(|stage| stage.entry_bytes)
     }
 
     /// Returns when the oldest live stage was opened (monotonic ms).
@@ -28,16 +28,10 @@ impl Transactions {
         oldest.stage.as_deref().map(|stage| stage.opened_ms)
     }
 
-    /// Returns when the next timeout, promotion, sweep of grants or drain is due (monotonic ms).
+    /// Returns when the next timeout, move, sweep of grants or drain is due (monotonic ms).
     pub fn next_deadline_ms(&self) -> Option<u64> {
         let timeout_ms = self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
-        earliest([
-            timeout_ms,
-            self.next_promotion_ms(),
-            self.placement.sweep_ms,
-            self.drain_ms(),
-            self.protection.drain_ms,
-        ])
+        earliest([timeout_ms, self.next_move_ms(), self.placement.sweep_ms, self.drain.due_ms])
     }
 
     /// Returns whether the id has a live stage, or an EndTxn or InitProducerId in flight.

@@ -159,10 +159,10 @@ impl Transactions {
             || match request {
                 Request::EndTxn(_) | Request::InitProducerId(_) => {
                     let is_writing =
-                        |stage: &Stage| !stage.acks.is_empty() || stage.steps.as_ref().is_some_and(Steps::is_writing);
+                        |stage: &Stage| !stage.acks.is_empty() || stage.place.steps().is_some_and(Steps::is_writing);
                     is_beginning || stage.is_some_and(is_writing)
                 }
-                // The promotion must know whether there is a begin marker.
+                // The move must know whether there is a begin marker.
                 Request::Produce(produce) => is_beginning && self.appends(machine, id, produce),
                 _ => false,
             }

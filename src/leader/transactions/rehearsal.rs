@@ -39,7 +39,7 @@ impl TransactionHandler<'_> {
         self.transactions.rehearsals.remove(id);
         self.stage_handler().abort_stage(cx, id, AbortCause::Rehearsal);
         let transaction = self.transactions.entry(id);
-        let waits = transaction.stage.as_deref().and_then(|stage| stage.steps.as_ref()).is_some_and(Steps::is_writing);
+        let waits = transaction.stage.as_deref().and_then(|stage| stage.place.steps()).is_some_and(Steps::is_writing);
         if waits {
             let request = Request::EndTxn(request.clone());
             transaction.queue.push_front(Queued { caller: caller.clone(), token, request });

@@ -46,7 +46,7 @@ impl Transactions {
         let Some(stage) = self.stage_mut(id) else { return };
         let groups: Vec<Arc<str>> = stage.offsets.keys().cloned().collect();
         stage.abort(cause);
-        let Some(steps) = &mut stage.steps else { return };
+        let Some(steps) = stage.place.steps_mut() else { return };
         steps.aborted_groups.clone_from(&groups);
         for group in groups {
             self.by_group.entry(group).or_default().insert(id.clone());
@@ -56,7 +56,7 @@ impl Transactions {
     /// Unlists the aborted offsets once the abort is logged or the transaction has ended. Returns whether an
     /// OffsetFetch may be waiting for that.
     pub fn free_aborted_offsets(&mut self, id: &str) -> bool {
-        let steps = self.stage_mut(id).and_then(|stage| stage.steps.as_mut());
+        let steps = self.stage_mut(id).and_then(|stage| stage.place.steps_mut());
         let groups = steps.map(|steps| std::mem::take(&mut steps.aborted_groups)).unwrap_or_default();
         self.leave_groups(id, &groups);
         !groups.is_empty()
@@ -67,14 +67,14 @@ impl Transactions {
         self.by_group.get(group).into_iter().flatten().filter_map(|id| {
             let transaction = self.by_id.get(id)?;
             let stage = transaction.stage.as_deref().filter(|stage| !stage.is_live())?;
-            Some((id, transaction, stage.steps.as_ref()?))
+            Some((id, transaction, stage.place.steps()?))
         })
     }
 
     /// Handles a step that timed out. Its id is blocked until the result is known or the term ends.
     pub fn step_timed_out(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) -> Fetches {
         let Some(stage) = self.stage_of_step(id, ticket) else { return Fetches::Unaffected };
-        stage.steps.iter_mut().for_each(|steps| steps.unknown = true);
+        stage.place.steps_mut().into_iter().for_each(|steps| steps.unknown = true);
         for (token, _) in stage.take_acks() {
             cx.reply(token, Response::Refused(Refusal::FateUnknown));
         }
@@ -90,11 +90,11 @@ impl Transactions {
 
     fn stage_of_step(&mut self, id: &str, ticket: Ticket) -> Option<&mut Stage> {
         let stage = self.stage_mut(id)?;
-        Some(stage).filter(|stage| stage.steps.as_ref().is_some_and(|steps| steps.has(ticket)))
+        Some(stage).filter(|stage| stage.place.steps().is_some_and(|steps| steps.has(ticket)))
     }
 }
 
-/// Returns the entry for a step. At feature level 0 nothing is promoted, and the step's log index stamps its offsets.
+/// Returns the entry for a step. At feature level 0 no stage moves, and the step's log index stamps its offsets.
 fn step_command(level: FeatureLevel, stamped: StampedStep, appended: usize) -> Command {
     if appended > 0 {
         let appended = u32::try_from(appended).expect("an entry has far fewer batches");
@@ -142,7 +142,7 @@ impl StageHandler<'_> {
         token: Token,
         response: Response,
     ) {
-        let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.steps.as_mut()) else { return };
+        let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.place.steps_mut()) else { return };
         steps.arrive(Arrival::Ack(token, response));
         self.write_step(cx, id);
     }
@@ -151,7 +151,7 @@ impl StageHandler<'_> {
     /// step. Returns whether it did.
     pub(super) fn log_opening(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) -> bool {
         let stage = self.transactions.stage_mut(id).filter(|stage| stage.is_live());
-        let Some(steps) = stage.and_then(|stage| stage.steps.as_mut()).filter(|steps| steps.is_unopened()) else {
+        let Some(steps) = stage.and_then(|stage| stage.place.steps_mut()).filter(|steps| steps.is_unopened()) else {
             return false;
         };
         steps.arrive(Arrival::Opening);
@@ -164,11 +164,11 @@ impl StageHandler<'_> {
         let Some(stage) = self.transactions.stage_mut(id) else { return };
         let level = cx.machine.feature_level();
         // At feature level 0 a step must name the index of the first one.
-        let may_overlap = stage.is_live() && level >= FeatureLevel::RESTARTS;
-        if let Some((command, ticket)) = stage.steps.as_mut().and_then(Steps::take_refused) {
+        let may_overlap = stage.is_live() && stage.place.is_logged() && level >= FeatureLevel::RESTARTS;
+        if let Some((command, ticket)) = stage.place.steps_mut().and_then(Steps::take_refused) {
             *ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
         }
-        while let Some(steps) = stage.steps.as_mut().filter(|steps| steps.is_due(may_overlap)) {
+        while let Some(steps) = stage.place.steps_mut().filter(|steps| steps.is_due(may_overlap)) {
             let (stamped, waiters) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
             let Some(mut stamped) = stamped else {
                 return steps
@@ -198,7 +198,7 @@ impl StageHandler<'_> {
         }
         let Some(stage) = self.transactions.stage_of_step(id, ticket) else { return AfterStep::Nothing };
         let live = stage.is_live();
-        let Some(steps) = &mut stage.steps else { return AfterStep::Nothing };
+        let Some(steps) = stage.place.steps_mut() else { return AfterStep::Nothing };
         if let Outcome::Appended(results) = outcome {
             steps.note_appended(ticket, results);
         }
@@ -207,7 +207,8 @@ impl StageHandler<'_> {
         }
         steps.note_applied(index);
         let (lost, abort_is_logged) = (steps.lost, !live && !steps.owes_abort());
-        if stage.streamed.is_some() && stage.is_logged() {
+        stage.place.finish_move();
+        if stage.streamed.is_some() && stage.place.is_logged() {
             self.transactions.drop_from_standby(id);
         }
         self.stats.raft_entries += 1;
@@ -221,17 +222,17 @@ impl StageHandler<'_> {
     /// must not abort a transaction which the standby protects, so the step of its move is proposed again.
     pub fn step_discarded(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket) -> AfterStep {
         let stage = self.transactions.stage_of_step(id, ticket).filter(|stage| stage.is_live());
-        let Some(steps) = stage.and_then(|stage| stage.steps.as_mut()).filter(|it| it.repeatable.is_some()) else {
+        let Some(steps) = stage.and_then(|stage| stage.place.steps_mut()).filter(|it| it.repeatable.is_some()) else {
             return self.step_lost(cx, id, ticket, Refusal::NotLeader);
         };
         steps.is_refused = true;
-        self.transactions.check_promotion_at(id, cx.now.mono_ms + REPEAT_AFTER_MS);
+        self.transactions.check_move_at(id, cx.now.mono_ms + REPEAT_AFTER_MS);
         AfterStep::Nothing
     }
 
     /// Handles a step that was discarded or refused. Replicas refuse the later steps in flight too, by their numbers.
     fn step_lost(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, ticket: Ticket, refusal: Refusal) -> AfterStep {
-        let Some(steps) = self.transactions.stage_of_step(id, ticket).and_then(|stage| stage.steps.as_mut()) else {
+        let Some(steps) = self.transactions.stage_of_step(id, ticket).and_then(|stage| stage.place.steps_mut()) else {
             return AfterStep::Nothing;
         };
         for (token, _) in steps.take_acks() {
@@ -245,21 +246,21 @@ impl StageHandler<'_> {
     /// Recovers from a lost step, once no other is in flight. The id is blocked until then.
     ///
     /// An ordinary step was not acknowledged yet, so the stage reverts to the logged state and the client retries. A
-    /// step of a promotion held acknowledged data, so the transaction is aborted. The abort is written with the next
+    /// step of a move held acknowledged data, so the transaction is aborted. The abort is written with the next
     /// request, or by the periodic expiry check.
     fn reset_to_log(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, refusal: Refusal) -> AfterStep {
         let Some(stage) = self.transactions.stage_mut(id) else { return AfterStep::Nothing };
-        let Some(steps) = stage.steps.as_mut().filter(|steps| !steps.is_writing()) else {
+        let (aborted, is_logged) = (stage.aborted, stage.place.is_logged());
+        let Some(steps) = stage.place.steps_mut().filter(|steps| !steps.is_writing()) else {
             self.transactions.refuse_queue(cx, id, refusal);
             return AfterStep::Nothing;
         };
-        let aborted = stage.aborted;
-        let cause = if steps.promoting {
-            steps.rewind(cx.machine.transactions().replicated_stage(id).map(|replicated| replicated.named()));
-            Some(aborted.unwrap_or(AbortCause::EntryLost))
-        } else {
+        let cause = if is_logged {
             self.recover(cx, id);
             aborted
+        } else {
+            steps.rewind(cx.machine.transactions().replicated_stage(id).map(|replicated| replicated.named()));
+            Some(aborted.unwrap_or(AbortCause::EntryLost))
         };
         if let Some(cause) = cause.filter(|_| self.transactions.live(id).is_some()) {
             self.transactions.abort(id, cause);
@@ -283,7 +284,7 @@ impl StageHandler<'_> {
     pub fn write_again(&mut self, cx: &mut EventContext<'_>) {
         self.declare_staging(cx);
         let is_lost = |transaction: &Transaction| {
-            let steps = transaction.stage.as_deref().and_then(|stage| stage.steps.as_ref());
+            let steps = transaction.stage.as_deref().and_then(|stage| stage.place.steps());
             steps.is_some_and(|steps| !steps.is_writing() && steps.owes_abort()) && transaction.pending_end.is_none()
         };
         let lost = self.transactions.staged().filter(|(_, transaction)| is_lost(transaction));

@@ -27,7 +27,7 @@ impl StageHandler<'_> {
     pub(super) fn acknowledge(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut());
         match stage {
-            Some(stage) if stage.steps.is_some() => self.acknowledge_applied(cx, id, token, response),
+            Some(stage) if !stage.place.is_memory() => self.acknowledge_applied(cx, id, token, response),
             Some(stage) if stage.streamed.is_some() || matches!(stage.begin, Begin::Proposed(_)) => {
                 if stage.acks.len() >= limits::QUEUED_PER_TRANSACTIONAL_ID_MAX {
                     return cx.reply(token, Response::Refused(Refusal::Overloaded));
@@ -81,14 +81,11 @@ impl StageHandler<'_> {
         }
     }
 
-    /// Runs the timers that are due: timeouts, promotions, and the drain or the sweep of grants.
+    /// Runs the timers that are due: timeouts, moves, and the drain or the sweep of grants.
     pub fn run_timers(&mut self, cx: &mut EventContext<'_>) {
         self.abort_expired(cx);
-        self.promote_silent(cx);
-        if self.transactions.protection.drain_ms.is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
-            self.leave_memory(cx);
-        }
-        if self.transactions.drain_ms().is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
+        self.move_silent(cx);
+        if self.transactions.drain.due_ms.is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
             self.drain(cx);
         } else if self.transactions.placement.sweep_ms.is_some_and(|due_ms| due_ms <= cx.now.mono_ms) {
             self.revoke_grants(cx);

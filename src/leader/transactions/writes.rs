@@ -12,7 +12,7 @@ use super::aborts::AbortCause;
 use super::connections::Class;
 use super::queue::TransactionHandler;
 use super::stage::steps::Steps;
-use super::stage::{Begin, Inserted, Stage, StagedOffset, offset_cost};
+use super::stage::{Begin, Inserted, Place, Stage, StagedOffset, offset_cost};
 use super::{Transactions, TxnCaller, is_lost, validate_producer};
 use crate::config::limits;
 use crate::leader::EventContext;
@@ -207,7 +207,7 @@ impl TransactionHandler<'_> {
     /// or the standby shows it as open.
     fn answer_opened(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, token: Token, response: Response) {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
-        if stage.is_some_and(|stage| stage.steps.is_some() || stage.streamed.is_some()) {
+        if stage.is_some_and(|stage| !stage.place.is_memory() || stage.streamed.is_some()) {
             self.stage_handler().acknowledge(cx, id, token, response);
         } else {
             cx.reply(token, response);
@@ -318,27 +318,27 @@ impl TransactionHandler<'_> {
                 stage.abort(AbortCause::LeaderLost);
                 self.transactions.aborts.report(id, AbortCause::LeaderLost);
             } else if txn_caller.appends || !self.transactions.opens_in_memory(cx, id, txn_caller.tv1) {
-                stage.steps = Some(Steps::default());
+                stage.place = Place::Logged(Steps::default());
             } else if self.transactions.stream.is_some() {
                 stage.streamed = Some(Box::default());
             }
-            let promotion_ms = self.transactions.promotion_ms(&stage).filter(|_| !lost);
+            let move_ms = self.transactions.move_ms(&stage).filter(|_| !lost);
             self.transactions.entry(id).stage = Some(Box::new(stage));
             self.transactions.list(id);
-            if let Some(check_ms) = promotion_ms {
-                self.transactions.check_promotion_at(id, check_ms);
+            if let Some(check_ms) = move_ms {
+                self.transactions.check_move_at(id, check_ms);
             }
         }
         if txn_caller.appends {
             // The request's acknowledgement proposes the step.
-            self.transactions.begin_promotion(id);
+            self.transactions.begin_move(id);
         }
         let has_grant = txn_caller.tv1 && self.transactions.has_tv1_grant(cx, id);
         let stage = self.transactions.entry(id).stage.as_deref_mut().expect("opened above");
-        if txn_caller.tv1 && !stage.gated {
-            stage.gated = true;
+        if txn_caller.tv1 && !stage.is_tv1 {
+            stage.is_tv1 = true;
             // A logged stage needs no begin marker: its steps show that it was open.
-            if stage.is_live() && stage.steps.is_none() && !has_grant {
+            if stage.is_live() && stage.place.is_memory() && !has_grant {
                 let begin = TxnBegin { transactional_id: id.to_string(), producer: txn_caller.producer };
                 let ticket = self.proposals.propose(cx, Command::TxnBegin(begin), Purpose::Begin(id.clone()));
                 stage.begin = Begin::Proposed(ticket);
@@ -352,12 +352,12 @@ impl TransactionHandler<'_> {
         cx.reply(token, Response::Refused(refusal));
     }
 
-    /// Aborts or promotes a stage that has grown beyond a limit.
+    /// Aborts a stage that has grown beyond a limit, or moves it to the log.
     fn bound_staged(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         if self.transactions.live(id).is_some_and(Stage::is_too_wide) {
             self.stage_handler().abort_stage(cx, id, AbortCause::TooWide);
         }
-        self.promote_if_large(cx, id);
+        self.move_if_large(cx, id);
     }
 }
 

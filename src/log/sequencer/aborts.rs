@@ -99,7 +99,7 @@ impl Sequencer {
         self.state.lock().leader.staging_stats()
     }
 
-    /// Publishes the counts of logged, promoted and aborted transactions, and of the receipts of atomic writes.
+    /// Publishes the counts of logged, moved and aborted transactions, and of the receipts of atomic writes.
     pub(in crate::log) fn publish_staging_metrics(&self) {
         self.publish_standby_metrics();
         let stats = self.staging_stats();
@@ -107,7 +107,7 @@ impl Sequencer {
         for (reason, count) in LoggedReason::NAMES.into_iter().zip(stats.logged_reasons) {
             counter!("katomic_txn_logged_reasons_total", "reason" => reason).absolute(count);
         }
-        counter!("katomic_txn_promotions_total").absolute(stats.promotions);
+        counter!("katomic_txn_promotions_total").absolute(stats.moves);
         counter!("katomic_dedupe_stored_duplicates_total").absolute(stats.stored_duplicates);
         gauge!("katomic_txn_logged_bytes").set(stats.logged_bytes as f64);
         gauge!("katomic_txn_aborted_rows").set(self.replica.segments().aborted_rows() as f64);

@@ -59,8 +59,7 @@ impl Sequencer {
         level: FeatureLevel,
     ) -> Option<oneshot::Receiver<()>> {
         let mut state = self.state.lock();
-        if state.leading != Some(term) || state.stopping || state.lost || state.handing_over || state.draining.is_some()
-        {
+        if state.leading != Some(term) || state.stopping || state.lost || state.transfer.is_ending_term() {
             return None;
         }
         state.raise.proposed = state.raise.proposed.max(Some((term, level)));

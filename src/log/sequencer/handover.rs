@@ -13,17 +13,54 @@ use super::Sequencer;
 use crate::leader::request::Response;
 use crate::types::{Refusal, Term};
 
+/// How far a planned stop or transfer is.
+#[derive(Debug)]
+pub(super) enum TransferStep {
+    None,
+    /// The leader empties its memory. The value is notified when ending the term would abort no transaction.
+    Draining(Arc<Notify>),
+    /// Leadership is about to move, so new requests are parked instead of decided.
+    HandingOver,
+    /// This node serves a later term, because it has raised its own. It decides again, but starts no other transfer.
+    Reelected,
+}
+
+impl TransferStep {
+    pub fn is_handing_over(&self) -> bool {
+        matches!(self, Self::HandingOver)
+    }
+
+    /// Returns whether the term that this node serves is about to end.
+    pub fn is_ending_term(&self) -> bool {
+        matches!(self, Self::Draining(_) | Self::HandingOver)
+    }
+
+    /// Follows the start of a term on this node.
+    pub fn start_term(&mut self) {
+        if self.is_handing_over() {
+            *self = Self::Reelected;
+        }
+    }
+
+    /// Ends the drain, if that is the current step, and returns what its end is reported to.
+    pub fn end_drain(&mut self) -> Option<Arc<Notify>> {
+        let Self::Draining(drained) = self else { return None };
+        let drained = drained.clone();
+        *self = Self::None;
+        Some(drained)
+    }
+}
+
 impl Sequencer {
     /// Starts writing the in-memory transactions to the log. The result is notified when none is left or the term ends.
     /// Returns None if a drain or handover is under way, or this node does not serve `term`.
     pub fn begin_drain(self: &Arc<Self>, term: Term) -> Option<Arc<Notify>> {
         let mut state = self.state.lock();
-        if state.draining.is_some() || state.is_transferring || state.lost || state.stopping || state.term != Some(term)
-        {
+        if !matches!(state.transfer, TransferStep::None) || state.lost || state.stopping || state.term != Some(term) {
             return None;
         }
         let drained = Arc::new(Notify::new());
-        state.draining = Some(drained.clone());
+        state.transfer = TransferStep::Draining(drained.clone());
         self.event(&mut state, |leader, _, _| {
             leader.begin_drain();
             Vec::new()
@@ -34,7 +71,7 @@ impl Sequencer {
     /// Cancels the drain.
     pub fn end_drain(self: &Arc<Self>) {
         let mut state = self.state.lock();
-        if state.draining.take().is_some() {
+        if state.transfer.end_drain().is_some() {
             self.event(&mut state, |leader, _, _| leader.end_drain());
         }
     }
@@ -42,11 +79,11 @@ impl Sequencer {
     /// Ends the drain and starts parking requests. Returns false, without a handover, if `term` is over.
     pub fn hand_over(self: &Arc<Self>, term: Term) -> bool {
         let mut state = self.state.lock();
-        state.draining = None;
+        state.transfer.end_drain();
         if state.term != Some(term) {
             return false;
         }
-        (state.handing_over, state.is_transferring) = (true, true);
+        state.transfer = TransferStep::HandingOver;
         self.refuse_queued(&mut state);
         self.event(&mut state, |leader, machine, now| leader.hand_over(machine, now));
         true
@@ -60,7 +97,7 @@ impl Sequencer {
     /// Ends a transfer, successful or not, and refuses the parked requests with `NotLeader`.
     pub fn end_transfer(&self) {
         let mut state = self.state.lock();
-        (state.handing_over, state.is_transferring) = (false, false);
+        state.transfer = TransferStep::None;
         for waiting in std::mem::take(&mut state.parked) {
             waiting.answer(Response::Refused(Refusal::NotLeader), &self.meters);
         }

@@ -31,6 +31,7 @@ use crate::leader::{Action, Leader, Ticket};
 use crate::state::Machine;
 use crate::traces::RequestTrace;
 use crate::types::{ConnectionId, Now, PartitionFacts, Term, TopicPartition};
+use handover::TransferStep;
 use in_flight::{Completion, Completions, InFlight, ProposalResult};
 use state_machine::StateMachine;
 use timed_mutex::TimedMutex;
@@ -149,12 +150,7 @@ struct State {
     deadlines: Deadlines,
     aborts: aborts::AbortLog,
     events: events::EventLog,
-    /// Set during a planned stop or transfer. Notified when ending the term would abort no transaction.
-    draining: Option<Arc<Notify>>,
-    /// Leadership is about to move, so new requests are parked instead of decided.
-    handing_over: bool,
-    /// The transfer has not ended. A node that has raised its own term decides again before that.
-    is_transferring: bool,
+    transfer: TransferStep,
     /// Requests that are refused with `NotLeader` once the transfer has ended.
     parked: Vec<Waiting>,
     stopping: bool,
@@ -196,9 +192,7 @@ impl Sequencer {
             deadlines: Deadlines::new(),
             aborts: aborts::AbortLog::default(),
             events: events::EventLog::default(),
-            draining: None,
-            handing_over: false,
-            is_transferring: false,
+            transfer: TransferStep::None,
             parked: Vec::new(),
             stopping: false,
             raise: features::Raise::default(),
@@ -311,7 +305,9 @@ impl Sequencer {
         let (aborts, expired_members) = state.leader.take_events();
         state.aborts.write(now.mono_ms, &aborts);
         state.events.write(now.mono_ms, &expired_members);
-        if let Some(drained) = state.draining.as_ref().filter(|_| state.leader.is_drained()) {
+        if let TransferStep::Draining(drained) = &state.transfer
+            && state.leader.is_drained()
+        {
             drained.notify_one();
         }
         self.rearm(state);
@@ -349,7 +345,8 @@ impl Sequencer {
         self.follow_cluster_settings(state, machine, now);
         tracing::info!(term = leading.0, "this node leads and serves");
         state.term = Some(leading);
-        (state.began, state.lost, state.handing_over) = (Sent::now(), false, false);
+        (state.began, state.lost) = (Sent::now(), false);
+        state.transfer.start_term();
         self.publish_serving(state);
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
         let mut actions = state.leader.start_term(machine, leading, now, newest);
@@ -368,7 +365,7 @@ impl Sequencer {
         state.deadlines.clear();
         self.refuse_held(state);
         self.end_admission(state);
-        if let Some(drained) = state.draining.take() {
+        if let Some(drained) = state.transfer.end_drain() {
             drained.notify_one();
         }
         let actions = state.leader.end_term();

@@ -125,7 +125,7 @@ impl Sequencer {
 
     pub(super) fn send_to(&self, state: &mut State, waiting: Waiting, response: Response) {
         // During a handover, `NotLeader` is delayed until there is a new leader. An earlier retry would be wasted.
-        if state.handing_over && matches!(response, Response::Refused(Refusal::NotLeader)) {
+        if state.transfer.is_handing_over() && matches!(response, Response::Refused(Refusal::NotLeader)) {
             state.parked.push(waiting);
         } else {
             waiting.record(&response, &self.meters);
@@ -201,7 +201,7 @@ impl Sequencer {
             return self.alone.store(alone, Ordering::Relaxed);
         };
         // During a handover, the leader revokes its lease on purpose.
-        if state.handing_over {
+        if state.transfer.is_handing_over() {
             return;
         }
         let lost = self.lease.is_lost(term, state.began);

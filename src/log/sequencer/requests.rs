@@ -48,7 +48,7 @@ impl Queued {
 
 impl State {
     fn decides(&self) -> bool {
-        self.term.is_some() && !(self.lost || self.handing_over || self.stopping)
+        self.term.is_some() && !(self.lost || self.transfer.is_handing_over() || self.stopping)
     }
 }
 
@@ -233,7 +233,7 @@ impl Sequencer {
         if state.stopping {
             return;
         }
-        if state.handing_over || state.lost {
+        if state.transfer.is_handing_over() || state.lost {
             return self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
         }
         if self.lacks_space(&request) {

@@ -167,7 +167,7 @@ async fn a_transaction_that_is_not_logged_by_the_hand_over_is_aborted_as_a_whole
     let (open, idle) = (producer(node, 1, "open").await, producer(node, 1, "idle").await);
     assert!(is_staged(&ask(node, 1, stage("open", open, b"half")).await));
     let (raft, sequencer) = (node.log.node.raft.clone(), node.sequencer().clone());
-    // A leader promotes nothing after its hand-over, so this stands for a drain that ran out of time.
+    // A leader logs nothing after its hand-over, so this stands for a drain that ran out of time.
     assert!(sequencer.hand_over(sequencer.leased().unwrap()));
     sequencer.end_transfer();
     let transfer = Transfer { me: leader as u64 + 1, raft, sequencer, drain: Duration::from_millis(20) };

@@ -138,7 +138,7 @@ fn a_leader_stages_nothing_after_its_hand_over_entry_even_if_the_transfer_fails(
     let mut stage = Stage::new();
     let (conn, at) = (stage.open(0), stage.at(0));
     let (open, clean) = (stage.init(conn, "open", None), stage.init(conn, "clean", None));
-    let promoted = stage.stage(conn, "open", open, at, (0, 1), true);
+    let moved = stage.stage(conn, "open", open, at, (0, 1), true);
     // Other data under the same sequences aborts this one in memory alone: only the list knows of it.
     let aborted = stage.init(conn, "aborted", None);
     stage.stage(conn, "aborted", aborted, at, (0, 1), true);
@@ -161,7 +161,7 @@ fn a_leader_stages_nothing_after_its_hand_over_entry_even_if_the_transfer_fails(
     let other = stage.at(1);
     stage.stage(new, "aborted", aborted, other, (0, 1), true);
     assert_eq!(refused(stage.ask(new, end("aborted", aborted, true, true))), Some(Refusal::TransactionLost));
-    assert_eq!(stage.log(at), [kept, promoted]);
+    assert_eq!(stage.log(at), [kept, moved]);
 }
 
 #[test]

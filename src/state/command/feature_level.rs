@@ -17,7 +17,7 @@ pub struct FeatureLevel(pub u16);
 impl FeatureLevel {
     /// The entry kinds that builds without feature levels can read.
     pub const INITIAL: Self = Self(0);
-    /// Replicated group membership, staging grants, promotion, offset stamps, logged batches on disk, users, ACLs,
+    /// Replicated group membership, staging grants, moves, offset stamps, logged batches on disk, users, ACLs,
     /// quotas, cluster-wide defaults for topic settings, batches above 16 MiB, and the object store.
     pub const RESTARTS: Self = Self(1);
     /// A replicated offset below which nodes may evict, and segments that are archived again.

@@ -29,7 +29,7 @@ pub struct TxnStep {
     pub batches: Vec<Batch>,
 }
 
-/// A step whose offsets name their stamp and member. It can be part of a promotion, which moves an in-memory stage into
+/// A step whose offsets name their stamp and member. It can be part of a move, which brings an in-memory stage into
 /// the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StampedStep {
@@ -37,7 +37,7 @@ pub struct StampedStep {
     pub step: TxnStep,
     /// Offsets; a later one for the same partition replaces an earlier one.
     pub offsets: Vec<MemberOffsets>,
-    /// The leader has acknowledged more than the steps so far contain: a promotion is under way, and this is not its
+    /// The leader has acknowledged more than the steps so far contain: a move is under way, and this is not its
     /// last step. Only a step that is not partial revokes the id's grant and removes its begin marker.
     pub partial: bool,
 }

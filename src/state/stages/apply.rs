@@ -47,7 +47,7 @@ impl Transactions {
         self.append_step(at, (step, &step.batches), may_begin, FeatureLevel::INITIAL).map(drop)
     }
 
-    /// Applies a step that may be part of a promotion. A transaction that was lost with an earlier leader is refused.
+    /// Applies a step that may be part of a move. A transaction that was lost with an earlier leader is refused.
     /// `staged` holds those of its batches that go into the stage.
     pub(in crate::state) fn apply_stamped_step(
         &mut self,

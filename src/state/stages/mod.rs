@@ -2,7 +2,7 @@
 //!
 //! The log receives such a transaction in entries called *steps*. A request is acknowledged only after its step is
 //! applied. The next leader resumes the transaction from here, and one commit entry makes all of it visible. The stage
-//! is removed by its EndTxn, by a new epoch, or with its id. *Promotion* turns an in-memory stage into a replicated
+//! is removed by its EndTxn, by a new epoch, or with its id. A *move* turns an in-memory stage into a replicated
 //! one.
 //!
 //! An abort-only stage drops its data but keeps its id. Otherwise the rest of its transaction would look like a new
@@ -99,7 +99,7 @@ impl Stages {
         self.run.is_some_and(|run| run.since <= term)
     }
 
-    /// Begins another term, and aborts the stages whose promotion the last leader did not finish.
+    /// Begins another term, and aborts the stages whose move the last leader did not finish.
     pub(super) fn begin_term(&mut self) {
         self.run = self.run.filter(|run| !run.ends);
         for id in self.partial() {
@@ -111,7 +111,7 @@ impl Stages {
         }
     }
 
-    /// Returns the ids whose promotion is not finished.
+    /// Returns the ids whose move is not finished.
     pub(super) fn partial(&self) -> Vec<String> {
         self.extension.details.iter().filter(|(_, details)| details.partial).map(|(id, _)| id.clone()).collect()
     }

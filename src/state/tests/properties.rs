@@ -203,8 +203,8 @@ fn check_invariants(before: &Machine, after: &Machine, effects: &Effects) {
     for (id, stage) in after.transactions.replicated_stages() {
         let owner = after.transactions.get(id).expect("a stage goes with its id");
         assert_eq!(owner.producer, stage.producer, "any bump frees a stage");
-        let is_promoted = !stage.doomed && !after.transactions.stages.is_partial(id);
-        assert!(owner.open_begin.is_none() || !is_promoted, "the last step of a promotion removes the begin marker");
+        let is_moved = !stage.doomed && !after.transactions.stages.is_partial(id);
+        assert!(owner.open_begin.is_none() || !is_moved, "the last step of a move removes the begin marker");
     }
 }
 

@@ -235,9 +235,9 @@ impl Player {
                 return grant.map_or("no grant".to_owned(), |term| format!("grant of term {}", term.0));
             }
             "placed" => {
-                let StagingStats { logged_commits, promotions, stored_duplicates, .. } = self.leader.staging_stats();
+                let StagingStats { logged_commits, moves, stored_duplicates, .. } = self.leader.staging_stats();
                 return format!(
-                    "{logged_commits} logged commits, {promotions} promotions, {stored_duplicates} stored duplicates"
+                    "{logged_commits} logged commits, {moves} promotions, {stored_duplicates} stored duplicates"
                 );
             }
             "busy" => self.make_busy(words[0], &words[1..]),

@@ -7,7 +7,7 @@
 //! gets a fatal error.
 //!
 //! This holds in every staging mode. A leader change alone aborts no logged transaction, and a planned stop aborts none
-//! in any mode. Entries are small, so that promotions take several steps.
+//! in any mode. Entries are small, so that moves to the log take several steps.
 
 mod client;
 
@@ -299,11 +299,11 @@ fn a_leader_change_loses_no_logged_transaction() {
 }
 
 #[test]
-fn random_transaction_histories_cover_memory_staging_and_promotion_to_the_log() {
+fn random_transaction_histories_cover_memory_staging_and_moves_to_the_log() {
     let mut world = World::new(Staging::Auto);
     play_long(&mut world);
     let (committed, stats) = (world.player.leader.stats().committed, world.player.leader.staging_stats());
-    assert!(stats.promotions > 20 && stats.logged_commits > 50, "{stats:?}");
+    assert!(stats.moves > 20 && stats.logged_commits > 50, "{stats:?}");
     assert!(committed - stats.logged_commits > 50, "of {committed} commits too few are in memory: {stats:?}");
 }
 

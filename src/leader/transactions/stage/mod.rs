@@ -4,6 +4,7 @@
 //! them to the Raft log, and keeps only what it needs to detect retries and sequence gaps. This file proposes nothing.
 
 mod partition;
+mod place;
 mod recover;
 pub(super) mod steps;
 
@@ -21,6 +22,7 @@ use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Now, Offset, ProducerIdAndEpoch, RecordBatch, SentKeys, TopicPartition};
 pub(in crate::leader) use partition::Inserted;
 use partition::StagedPartition;
+pub(in crate::leader) use place::Place;
 use steps::{Arrival, Steps};
 
 /// The state of a TV1 transaction's begin marker.
@@ -103,7 +105,7 @@ pub(in crate::leader) struct Stage {
     /// The principal whose limit it counts against.
     pub(super) principal: Option<Arc<str>>,
     /// It contains a TV1 request, so it needs a begin marker while it is in memory.
-    pub(super) gated: bool,
+    pub(super) is_tv1: bool,
     /// The state of that marker.
     pub(super) begin: Begin,
     /// If set, the transaction is abort-only and its data has been freed.
@@ -122,8 +124,8 @@ pub(in crate::leader) struct Stage {
     pub(super) deadline_ms: u64,
     /// When its client last got an answer from memory (monotonic).
     pub(super) active_ms: u64,
-    /// When it is checked for promotion next (monotonic).
-    pub(super) promotion_check_ms: Option<u64>,
+    /// When it is checked for a move next (monotonic).
+    pub(super) move_check_ms: Option<u64>,
     /// Whether any of its requests was acknowledged from memory, other than an early Add request.
     pub(super) acknowledged: bool,
     /// Whether an Add request was answered without waiting for the log (`adds`).
@@ -149,8 +151,7 @@ pub(in crate::leader) struct Stage {
     pub(super) acks: VecDeque<WaitingAck>,
     /// Present while the standby has a part of it, or will get one.
     pub(super) streamed: Option<Box<Streamed>>,
-    /// Present if the stage is logged or being promoted.
-    pub(super) steps: Option<Steps>,
+    pub(super) place: Place,
 }
 
 impl Stage {
@@ -159,7 +160,7 @@ impl Stage {
         Self {
             producer,
             principal: None,
-            gated: false,
+            is_tv1: false,
             begin: Begin::Absent,
             aborted: None,
             member_expelled: false,
@@ -169,7 +170,7 @@ impl Stage {
             opened_wall_ms: opened.wall_ms,
             deadline_ms,
             active_ms: opened.mono_ms,
-            promotion_check_ms: None,
+            move_check_ms: None,
             acknowledged: false,
             added_early: false,
             added_partitions: BTreeSet::new(),
@@ -183,7 +184,7 @@ impl Stage {
             logged_keys: BTreeMap::new(),
             acks: VecDeque::new(),
             streamed: None,
-            steps: None,
+            place: Place::Memory,
         }
     }
 
@@ -192,21 +193,18 @@ impl Stage {
         self.aborted.is_none()
     }
 
-    /// Returns whether the log has everything that was acknowledged to the client.
-    pub fn is_logged(&self) -> bool {
-        self.steps.as_ref().is_some_and(|steps| !steps.promoting)
-    }
-
     /// Returns the deduplication keys of the records in its steps, or `None` if it is kept in memory.
     pub fn keys_in_steps(&self) -> Option<&BTreeMap<TopicPartition, KeySet>> {
-        self.steps.as_ref().map(|_| &self.logged_keys)
+        (!self.place.is_memory()).then_some(&self.logged_keys)
     }
 
     /// Returns its memory usage.
     pub fn usage(&self) -> Usage {
-        match self.steps {
-            Some(_) => Usage { memory_bytes: 0, logged_bytes: self.bytes, index_bytes: self.index_bytes },
-            None => Usage { memory_bytes: self.bytes, ..Usage::default() },
+        match self.place {
+            Place::Memory => Usage { memory_bytes: self.bytes, ..Usage::default() },
+            Place::Moving(_) | Place::Logged(_) => {
+                Usage { memory_bytes: 0, logged_bytes: self.bytes, index_bytes: self.index_bytes }
+            }
         }
     }
 
@@ -236,7 +234,7 @@ impl Stage {
             return Inserted::Duplicate;
         }
         let stored = Batch::new(to, batch).with_sent_keys(keys);
-        let inserted = partition.insert(batch, self.steps.is_none().then(|| stored.clone()));
+        let inserted = partition.insert(batch, self.place.is_memory().then(|| stored.clone()));
         if inserted == Inserted::Stored {
             self.count_batch(&stored);
             self.log(|| Arrival::Batch(stored));
@@ -254,7 +252,7 @@ impl Stage {
         let producer = self.producer;
         let partition = self.partitions.entry(to).or_insert_with(|| StagedPartition::new(machine, producer, to));
         partition.note_appended(batch.base_sequence(), batch.last_sequence());
-        let steps = self.steps.as_mut().expect("a request that appends has made the stage a logged one");
+        let steps = self.place.steps_mut().expect("a request that appends has made the stage a logged one");
         steps.arrive(Arrival::Appended(Batch::new(to, batch), part));
     }
 
@@ -268,7 +266,7 @@ impl Stage {
 
     /// Queues something for the next step if the stage is logged, or else for the standby.
     fn log(&mut self, arrival: impl FnOnce() -> Arrival) {
-        if let Some(steps) = self.steps.as_mut().or(self.streamed.as_mut().map(|streamed| &mut streamed.unsent)) {
+        if let Some(steps) = self.place.steps_mut().or(self.streamed.as_mut().map(|streamed| &mut streamed.unsent)) {
             steps.arrive(arrival());
         }
     }
@@ -332,18 +330,18 @@ impl Stage {
     }
 
     /// Turns what it holds in memory into its first steps.
-    pub fn promote(&mut self) {
+    pub fn move_to_log(&mut self) {
         let partitions = self.added_partitions.iter().copied().map(Arrival::Partition);
         let groups = self.added_groups.iter().cloned().map(Arrival::Group);
         let offsets = self.offsets.values().flat_map(BTreeMap::values).cloned().map(Arrival::Offset);
         let batches = self.partitions.values_mut().flat_map(|staged| std::mem::take(&mut staged.batches));
-        let steps = Steps::promoting(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch)));
+        let steps = Steps::moving(partitions.chain(groups).chain(offsets).chain(batches.map(Arrival::Batch)));
         self.begin_steps(steps);
     }
 
     /// Makes the abort of an in-memory stage its only step.
     pub fn log_abort(&mut self) {
-        let mut steps = Steps::promoting(std::iter::empty());
+        let mut steps = Steps::moving(std::iter::empty());
         steps.abort();
         self.begin_steps(steps);
     }
@@ -352,17 +350,17 @@ impl Stage {
     fn begin_steps(&mut self, mut steps: Steps) {
         self.acks.drain(..).for_each(|ack| steps.arrive(Arrival::Ack(ack.token, ack.response)));
         self.streamed.iter_mut().for_each(|streamed| streamed.unsent = Steps::default());
-        self.steps = Some(steps);
+        self.place = Place::Moving(steps);
     }
 
     /// Marks the transaction abort-only and frees its data. The first cause is kept.
     pub fn abort(&mut self, cause: AbortCause) {
         self.aborted.get_or_insert(cause);
-        match &mut self.steps {
-            Some(steps) => steps.abort(),
+        match &mut self.place {
+            Place::Moving(steps) | Place::Logged(steps) => steps.abort(),
             // The next leader would recover the stage from the standby, and could commit it.
-            None if self.streamed.is_some() => self.log_abort(),
-            None => {}
+            Place::Memory if self.streamed.is_some() => self.log_abort(),
+            Place::Memory => {}
         }
         if cause == AbortCause::LeaderLost || self.partitions.len() > limits::DOOMED_PARTITIONS_MAX {
             self.skips_unknown = true;
@@ -378,13 +376,13 @@ impl Stage {
 
     /// Counts the responses that wait for a step to be applied.
     pub fn awaits_steps(&self) -> usize {
-        self.steps.as_ref().map_or(0, Steps::acks)
+        self.place.steps().map_or(0, Steps::acks)
     }
 
     /// Takes all waiting responses.
     pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
         let mut acks: Vec<_> = self.acks.drain(..).map(|ack| (ack.token, ack.response)).collect();
-        acks.extend(self.steps.iter_mut().flat_map(Steps::take_acks));
+        acks.extend(self.place.steps_mut().into_iter().flat_map(Steps::take_acks));
         acks
     }
 
@@ -397,8 +395,8 @@ impl Stage {
     /// Returns the commit entry. For a logged stage it refers to the steps, and takes the offsets from the replicated
     /// state, which has their stamps at every feature level.
     pub fn commit(&self, machine: &Machine, transactional_id: &str, bump: bool) -> TxnCommit {
-        let fence = match (self.begin, &self.steps) {
-            (Begin::Applied(index), None) => TxnFence::Begin(index),
+        let fence = match (self.begin, &self.place) {
+            (Begin::Applied(index), Place::Memory) => TxnFence::Begin(index),
             _ => TxnFence::Epoch,
         };
         let logged = machine.transactions().replicated_stage(transactional_id);
@@ -408,7 +406,7 @@ impl Stage {
             fence,
             bump,
             batches: self.partitions.values().flat_map(|staged| staged.batches.iter().cloned()).collect(),
-            chunks: self.steps.as_ref().and_then(Steps::named),
+            chunks: self.place.steps().and_then(Steps::named),
             offsets: logged.map_or_else(|| self.staged_offsets(), |logged| logged.offsets.clone()),
         }
     }

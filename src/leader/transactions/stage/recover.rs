@@ -1,6 +1,6 @@
 //! Rebuilds a stage from the log, so that a new leader recognises retries and gaps and can commit it.
 
-use super::{Stage, StagedOffset, StagedPartition};
+use super::{Place, Stage, StagedOffset, StagedPartition};
 use crate::leader::request::MemberRef;
 use crate::leader::transactions::aborts::AbortCause;
 use crate::leader::transactions::stage::steps::Steps;
@@ -44,6 +44,6 @@ impl Stage {
             }
         }
         // Set last, so that the data above is not logged again.
-        self.steps = Some(Steps::continuing(kept.named()));
+        self.place = Place::Logged(Steps::continuing(kept.named()));
     }
 }

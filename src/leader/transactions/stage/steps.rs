@@ -25,8 +25,8 @@ pub(in crate::leader) enum Arrival {
     Abort,
     /// Causes a first step, even an empty one.
     Opening,
-    /// Marks the end of the data that was staged in memory before a promotion.
-    Promoted,
+    /// Marks the end of the data that was staged in memory before a move.
+    Moved,
     /// Sent once everything queued before it is applied.
     Ack(Token, Response),
 }
@@ -41,7 +41,7 @@ impl Arrival {
             }
             Arrival::Batch(batch) | Arrival::Appended(batch, _) => batch.size_bytes(),
             Arrival::Partition(_) | Arrival::Abort => 0,
-            Arrival::Ack(..) | Arrival::Opening | Arrival::Promoted => return 0,
+            Arrival::Ack(..) | Arrival::Opening | Arrival::Moved => return 0,
         };
         bytes + limits::ENTRY_OVERHEAD_BYTES
     }
@@ -78,10 +78,8 @@ pub(in crate::leader) struct Steps {
     count: u32,
     /// CRC-32C over their batches, in order.
     crc: u32,
-    /// [`Arrival::Promoted`] is still in the queue.
+    /// [`Arrival::Moved`] is still in the queue.
     partial: bool,
-    /// The log does not have everything that was acknowledged from memory yet.
-    pub promoting: bool,
     /// The steps in flight, in log order.
     in_flight: VecDeque<(Ticket, Waiters)>,
     /// A copy of the step in flight, while a stage moves from the standby to the log.
@@ -97,14 +95,9 @@ pub(in crate::leader) struct Steps {
 }
 
 impl Steps {
-    /// Returns the steps of a stage that is promoted with this content.
-    pub fn promoting(content: impl Iterator<Item = Arrival>) -> Self {
-        Self {
-            waiting: content.chain([Arrival::Promoted]).collect(),
-            partial: true,
-            promoting: true,
-            ..Self::default()
-        }
+    /// Returns the steps of a stage that moves to the log with this content.
+    pub fn moving(content: impl Iterator<Item = Arrival>) -> Self {
+        Self { waiting: content.chain([Arrival::Moved]).collect(), partial: true, ..Self::default() }
     }
 
     /// Returns the state for continuing after the steps that are already logged.
@@ -130,10 +123,10 @@ impl Steps {
         self.partial = false;
     }
 
-    /// Falls back to the steps that the log has after a step of a promotion was lost. Only the abort can follow them.
+    /// Falls back to the steps that the log has after a step of a move was lost. Only the abort can follow them.
     pub fn rewind(&mut self, logged: Option<Chunks>) {
         let aborted_groups = std::mem::take(&mut self.aborted_groups);
-        *self = Self { promoting: true, aborted_groups, ..logged.map(Self::continuing).unwrap_or_default() };
+        *self = Self { aborted_groups, ..logged.map(Self::continuing).unwrap_or_default() };
         self.abort();
     }
 
@@ -154,7 +147,7 @@ impl Steps {
 
     /// Returns whether the queue should be taken now. Added partitions and groups alone wait for the next write.
     pub fn is_due(&self, may_overlap: bool) -> bool {
-        let overlaps = may_overlap && !self.promoting && !self.is_in_doubt() && self.in_flight.len() < IN_FLIGHT_MAX;
+        let overlaps = may_overlap && !self.is_in_doubt() && self.in_flight.len() < IN_FLIGHT_MAX;
         (overlaps || !self.is_writing())
             && self.waiting.iter().any(|arrival| !matches!(arrival, Arrival::Partition(_) | Arrival::Group(_)))
     }
@@ -233,7 +226,7 @@ impl Steps {
                 }
                 Arrival::Abort => step.doomed = true,
                 Arrival::Opening => {}
-                Arrival::Promoted => self.partial = false,
+                Arrival::Moved => self.partial = false,
                 Arrival::Ack(token, response) => acks.push((token, response)),
             }
         }
@@ -310,7 +303,11 @@ impl Steps {
     /// Notes that a step was applied at `index`.
     pub fn note_applied(&mut self, index: LogIndex) {
         self.stage_id.get_or_insert(index);
-        self.promoting &= self.partial || self.owes_abort();
+    }
+
+    /// Returns whether a part of what the stage had in memory, or its abort, still waits for a step.
+    pub fn owes_move(&self) -> bool {
+        self.partial || self.owes_abort()
     }
 }
 

@@ -63,7 +63,7 @@ impl StageHandler<'_> {
     pub(super) fn advance_acks(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>) {
         if !self.transactions.stream_stage(cx, id, self.settings.entry_bytes_max) {
             // The responses then wait for the log. If a begin marker is in flight, its result repeats this call.
-            self.promote(cx, id);
+            self.move_to_log(cx, id);
             return;
         }
         let held = self.transactions.stream.as_ref().map_or(0, |stream| stream.held);

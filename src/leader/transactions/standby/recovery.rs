@@ -56,7 +56,7 @@ impl StageHandler<'_> {
                 }
                 continue;
             }
-            let mut steps = Steps::promoting(stage.unwrap_or_default().steps.into_iter().flat_map(arrivals));
+            let mut steps = Steps::moving(stage.unwrap_or_default().steps.into_iter().flat_map(arrivals));
             let mut keys = BTreeMap::new();
             while let (Some(mut stamped), _) = steps.take(id, state.producer, self.settings.entry_bytes_max) {
                 self.stats.duplicates += deduplicate_step(&cx, &mut stamped.step.batches, &mut keys);
