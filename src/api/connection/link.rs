@@ -1,6 +1,11 @@
 //! Whether a connection comes from another node, and to which leader this node relays its requests in proxy mode.
+//!
+//! The leader recognises a late transactional request by the age of its connection
+//! (`leader/transactions/connections.rs`). It sees only the proxy's connection, which is opened for the first relayed
+//! request. If that is much younger than the client's, the proxy must close the client's connection itself.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
@@ -9,6 +14,21 @@ use crate::api::upstream::Upstream;
 use crate::leader::request::Caller;
 use crate::log::{Log, LogStatus, Member};
 use crate::types::Term;
+
+/// After such a pause, a client may have given up on its next request and repeated it through another node.
+const PAUSE_MAX: Duration = if cfg!(test) { Duration::from_millis(500) } else { Duration::from_secs(3) };
+
+/// How a client's connection compares with one that the proxy opens to the leader for it.
+#[derive(Clone, Copy, Debug, Default)]
+enum Age {
+    /// The node is no proxy, or the client is inside it.
+    #[default]
+    Unwatched,
+    /// It was accepted under the leader of this term, and had its last request at this time.
+    Same(Term, Instant),
+    /// It is older than the leader's term, or paused before anything was relayed.
+    Older,
+}
 
 /// The proxy state of one client connection.
 #[derive(Clone, Default)]
@@ -21,9 +41,33 @@ struct State {
     /// This node has answered a Produce itself. Relaying a later one would skip the earlier batches at the leader.
     produced_here: bool,
     upstream: Option<(u64, Term, Upstream)>,
+    age: Age,
 }
 
 impl Link {
+    /// Returns the state of a connection that a proxy accepts now.
+    pub(in crate::api) fn accepted(status: &LogStatus) -> Self {
+        let age = status.leader_there().map_or(Age::Older, |_| Age::Same(status.term, Instant::now()));
+        Self(Arc::new(Mutex::new(State { age, ..State::default() })))
+    }
+
+    /// Notes that a request was read.
+    pub(in crate::api) fn note_request(&self) {
+        let state = &mut *self.0.lock();
+        if let (Age::Same(term, last), None) = (state.age, &state.upstream) {
+            state.age = if last.elapsed() < PAUSE_MAX { Age::Same(term, Instant::now()) } else { Age::Older };
+        }
+    }
+
+    /// Returns whether the leader of `term` would take this connection for a newer one than it is.
+    pub(in crate::api) fn is_outdated(&self, term: Term) -> bool {
+        match self.0.lock().age {
+            Age::Unwatched => false,
+            Age::Same(accepted_in, _) => accepted_in != term,
+            Age::Older => true,
+        }
+    }
+
     /// Marks the connection as coming from another node, which relays its clients' requests.
     pub fn set_relayed(&self) {
         self.0.lock().relayed = true;

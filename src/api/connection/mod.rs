@@ -197,7 +197,8 @@ impl Api {
         let (lockstep, stuck_offsets) = (self.lockstep.for_connection(), self.stuck_offsets.for_connection());
         let standby = self.standby.as_ref().filter(|_| self.rules().needs_login);
         let authenticator = self.login.as_ref().map(|login| &login.authenticator).or(standby);
-        let (link, login) = (Link::default(), authenticator.cloned().map(Login::new));
+        let login = authenticator.cloned().map(Login::new);
+        let link = if self.settings.proxy { Link::accepted(&self.cluster.status()) } else { Link::default() };
         if self.is_from_peer {
             link.set_relayed();
         }

@@ -73,7 +73,7 @@ impl Session {
         let client_id = if is_fused { "" } else { SESSION_CLIENT_ID }.into();
         let connection = Api::next_connection_id();
         let caller = Arc::new(Caller { connection, principal, host, client_id, ..Caller::this_node() });
-        Self { api: Api { is_session: true, ..api.for_connection() }, caller, answered: None }
+        Self { api: Api { is_session: true, link: Link::default(), ..api.for_connection() }, caller, answered: None }
     }
 
     pub fn principal(&self) -> &str {

@@ -3,6 +3,7 @@
 //!
 //! - Each client connection has its own `Upstream` connection, which preserves order and back-pressure. When the
 //!   leader changes, both connections are closed and the client reconnects.
+//! - A connection that is older than its `Upstream` is closed at its first transactional request, which may be late.
 //! - ApiVersions, FindCoordinator, DescribeCluster, ListConfigResources and DescribeConfigs for brokers are answered
 //!   locally. Metadata and DescribeTopicPartitions responses are rewritten. All name this node as the only broker.
 //!   A topic with a replication factor still lists that many ids, beginning with this node's.
@@ -22,7 +23,11 @@ use crate::types::varint;
 
 /// Relays a request to the leader in proxy mode. Returns None if this node answers it.
 pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
-    if !(api.settings.proxy || api.is_session) || api.link.is_relayed() || is_answered_here(frame) {
+    if !(api.settings.proxy || api.is_session) || api.link.is_relayed() {
+        return None;
+    }
+    api.link.note_request();
+    if is_answered_here(frame) {
         return None;
     }
     let called = |reply| {
@@ -38,6 +43,9 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
     if leader(&status).is_none() {
         // Without a leader, the local handler returns the error that makes the client retry.
         return here();
+    }
+    if api.link.is_outdated(status.term) && must_not_be_late(api, caller, frame) {
+        return closed();
     }
     let Some(upstream) = api.link.upstream(api.peer_route(), &status, caller) else { return closed() };
     let fitting = APIS[frame.row].is_fetch().then(|| api.response_bytes_max(caller, std::time::Instant::now()));
@@ -100,25 +108,35 @@ fn limited_to(frame: &Frame, bytes_max: usize) -> Option<Bytes> {
     })
 }
 
-/// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.
-fn expects_no_answer(frame: &Frame) -> bool {
-    const FLEXIBLE: i16 = 9;
-    if APIS[frame.row].key != ApiKey::Produce {
-        return false;
-    }
-    let Some(mut body) = frame.body() else { return false };
-    let id_bytes = match frame.version {
-        0..3 => Some(0),
-        3..FLEXIBLE => body.try_get_i16().ok().map(|length| usize::try_from(length).unwrap_or(0)),
-        _ => varint(&mut body).map(|length| length.saturating_sub(1)),
-    };
-    match id_bytes {
-        Some(bytes) if bytes <= body.len() => {
-            body.advance(bytes);
-            body.try_get_i16() == Ok(0)
-        }
+/// Returns whether the leader judges the request by the age of its connection: it belongs to a transaction, or to the
+/// batch of a fused worker.
+fn must_not_be_late(api: &Api, caller: &Caller, frame: &Frame) -> bool {
+    let is_fused = api.guard.fused_prefix.as_ref().is_some_and(|prefix| caller.client_id.starts_with(prefix));
+    let has_id = || after_transactional_id(frame).is_some_and(|(id_bytes, _)| id_bytes > 0);
+    match APIS[frame.row].key {
+        ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => true,
+        ApiKey::InitProducerId => has_id(),
+        ApiKey::Produce => is_fused || has_id(),
+        ApiKey::OffsetCommit => is_fused,
         _ => false,
     }
+}
+
+/// Returns whether the frame is a Produce with acks=0. A malformed frame is left for the leader to refuse.
+fn expects_no_answer(frame: &Frame) -> bool {
+    APIS[frame.row].key == ApiKey::Produce
+        && after_transactional_id(frame).is_some_and(|(_, mut rest)| rest.try_get_i16() == Ok(0))
+}
+
+/// Returns the length of the transactional id with which a Produce or InitProducerId begins, and the rest of its body.
+fn after_transactional_id(frame: &Frame) -> Option<(usize, Bytes)> {
+    let (key, mut body) = (APIS[frame.row].key, frame.body()?);
+    let id_bytes = match frame.version {
+        0..3 if key == ApiKey::Produce => 0,
+        version if key.request_header_version(version) < 2 => usize::try_from(body.try_get_i16().ok()?).unwrap_or(0),
+        _ => varint(&mut body)?.saturating_sub(1),
+    };
+    (id_bytes <= body.len()).then(|| (id_bytes, body.slice(id_bytes..)))
 }
 
 fn varint(bytes: &mut Bytes) -> Option<usize> {

@@ -173,6 +173,55 @@ async fn a_proxy_that_refused_a_produce_disconnects_instead_of_forwarding_the_ne
     assert!(answer.await.is_none(), "the client connects anew, and begins with the first");
 }
 
+/// Returns whether the proxy closes the connection instead of relaying the request.
+async fn closes(proxy: &Api, key: ApiKey, request: &impl Encodable, version: i16) -> bool {
+    let Reply::Later(answer) = call(proxy, key, request, version).reply else { panic!("{key:?} is relayed") };
+    answer.await.is_none()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_closes_a_connection_from_an_earlier_term_at_its_first_transactional_request() {
+    let (_leader, mut node) = cluster(proxy()).await;
+    let id = || TransactionalId(StrBytes::from_static_str("id"));
+    let (led, add) = (node.cluster.pretended.clone().unwrap(), m::AddOffsetsToTxnRequest::default());
+    let earlier = LogStatus { term: crate::types::Term(led.term.0 - 1), ..led.clone() };
+    for (accepted_under, is_old) in
+        [(earlier, true), (LogStatus { leader: None, ..led.clone() }, true), (led.clone(), false)]
+    {
+        node.cluster.pretended = Some(accepted_under);
+        let mut proxy = node.for_connection();
+        proxy.cluster.pretended = Some(led.clone());
+        let init = m::InitProducerIdRequest::default().with_transaction_timeout_ms(1_000);
+        for version in [1, 4] {
+            let (plain, named) =
+                (init.clone().with_transactional_id(None), init.clone().with_transactional_id(Some(id())));
+            assert!(!closes(&proxy, ApiKey::InitProducerId, &plain, version).await);
+            assert_eq!(closes(&proxy, ApiKey::InitProducerId, &named, version).await, is_old);
+        }
+        // Only the even versions have a transactional id.
+        for version in [7, 8, 9, 10] {
+            let is_closed = closes(&proxy, ApiKey::Produce, &producing(version, -1, "t"), version).await;
+            assert_eq!(is_closed, is_old && version % 2 == 0, "v{version}");
+        }
+        assert_eq!(closes(&proxy, ApiKey::AddOffsetsToTxn, &add.clone().with_transactional_id(id()), 0).await, is_old);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_relays_no_transactional_request_after_a_pause_unless_it_was_connected_to_the_leader_before() {
+    let (_leader, node) = cluster(proxy()).await;
+    let (paused, connected) = (node.for_connection(), node.for_connection());
+    let commit = m::EndTxnRequest::default().with_transactional_id(TransactionalId(StrBytes::from_static_str("id")));
+    assert!(!closes(&connected, ApiKey::Metadata, &m::MetadataRequest::default(), 9).await);
+    tokio::time::sleep(std::time::Duration::from_millis(600)).await;
+    assert!(!closes(&connected, ApiKey::EndTxn, &commit, 1).await);
+    // The requests that were waiting ahead of the commit do not hide the pause.
+    let _: m::FindCoordinatorResponse =
+        ask(&paused, ApiKey::FindCoordinator, &m::FindCoordinatorRequest::default(), 3).await;
+    assert!(!closes(&paused, ApiKey::Metadata, &m::MetadataRequest::default(), 9).await);
+    assert!(closes(&paused, ApiKey::EndTxn, &commit, 1).await);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forwarded_request_is_not_forwarded_again() {
     let (_leader, follower) = cluster(proxy()).await;
