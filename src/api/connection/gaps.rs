@@ -7,6 +7,10 @@
 //! librdkafka treats that error as its own fault. It bumps its epoch and resends everything in flight
 //! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"). A batch that was stored but not
 //! acknowledged is then stored twice. So the batches that follow a transient refusal get a retriable error instead.
+//!
+//! In a transaction, the next batch is staged despite the gap. librdkafka takes its acknowledgement for that of all
+//! earlier batches (`rd_kafka_dr_implicit_ack`), and never sends the refused one again. After an abort in the same
+//! epoch, the commit cannot notice that gap. So a staged batch behind a refused one gets the retriable error too.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,6 +21,7 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use crate::api::errors;
+use crate::state::producers::{SEQUENCE_WINDOW, sequences_between};
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{ProducerIdAndEpoch, RecordBatch, Refusal};
 
@@ -31,12 +36,17 @@ const BEHIND_MAX: u8 = 5;
 pub(in crate::api) struct BatchId {
     producer: ProducerIdAndEpoch,
     sequence: i32,
+    is_transactional: bool,
 }
 
 impl BatchId {
     /// Returns None for a batch without a producer id.
     pub fn of(batch: &RecordBatch) -> Option<Self> {
-        batch.producer().map(|producer| Self { producer, sequence: batch.base_sequence() })
+        batch.producer().map(|producer| Self {
+            producer,
+            sequence: batch.base_sequence(),
+            is_transactional: batch.is_transactional(),
+        })
     }
 
     /// Reads the identity from the header of a batch that was not validated.
@@ -44,12 +54,17 @@ impl BatchId {
         let records = records.filter(|records| records.len() >= HEADER_BYTES)?;
         Self::of(&RecordBatch::stored(records.clone()))
     }
+
+    /// Returns whether it has later sequences than another batch of its producer.
+    fn follows(self, other: Self) -> bool {
+        (1..SEQUENCE_WINDOW).contains(&sequences_between(other.sequence, self.sequence))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Refused {
     batch: BatchId,
-    /// How many more sequence errors may be attributed to this refusal.
+    /// How many more batches may be sent back because of this refusal.
     behind: u8,
 }
 
@@ -90,6 +105,10 @@ impl Gaps {
             (Err(Refusal::OutOfOrderSequenceNumber), Some(noted)) if noted.behind > 0 => {
                 noted.behind -= 1;
                 tracing::debug!(?batch, behind = ?noted.batch, "sequence gap caused by a transient refusal");
+                Err(errors::ASK_AGAIN)
+            }
+            (Ok(_), Some(noted)) if noted.behind > 0 && batch.is_transactional && batch.follows(noted.batch) => {
+                noted.behind -= 1;
                 Err(errors::ASK_AGAIN)
             }
             (decided, Some(noted)) if noted.batch == batch => {
@@ -140,6 +159,23 @@ mod tests {
             assert_eq!(at.adjust(0, 4, Ok(())), Ok(()));
             assert_eq!(at.adjust(0, 6, GAP), GAP);
         }
+    }
+
+    #[test]
+    fn a_transactional_batch_behind_a_refused_one_is_not_acknowledged_before_it() {
+        let gaps = Gaps::default();
+        let adjust = |epoch, sequence, decided| {
+            let batch = sample::batch((7, epoch), sequence, 1, true, b"x");
+            gaps.adjust((&TopicName::default(), Uuid::nil()), 0, BatchId::of(&batch), decided)
+        };
+        assert_eq!(adjust(0, 5, LOST), LOST);
+        assert_eq!(adjust(0, 6, Ok(())), AGAIN);
+        assert_eq!(adjust(0, 4, Ok(())), Ok(()), "an earlier batch");
+        assert_eq!(adjust(1, 6, Ok(())), Ok(()), "another epoch");
+        assert_eq!([5, 6].map(|sequence| adjust(0, sequence, Ok(()))), [Ok(()); 2]);
+        // A client that aborts instead, and skips the refused sequences, is not held up for ever.
+        assert_eq!(adjust(0, 7, LOST), LOST);
+        assert_eq!((0..10).take_while(|_| adjust(0, 8, Ok(())) == AGAIN).count(), usize::from(BEHIND_MAX));
     }
 
     #[test]
