@@ -113,9 +113,9 @@ def write_history() -> None:
 
 
 class Relay:
-    """Passes on a node's peer connections, and keeps one frame of each kind."""
+    """Passes on a node's peer connections, and adds their frames to a list."""
 
-    def __init__(self, node: int, frames: dict[tuple[int, ...], bytes]) -> None:
+    def __init__(self, node: int, frames: list[bytes]) -> None:
         self.node, self.frames = node, frames
         self.listener = socket.create_server((HOST, int(address(node, ADVERTISED_RPC).split(":")[1])))
         threading.Thread(target=self.accept, daemon=True).start()
@@ -136,7 +136,7 @@ class Relay:
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while len(head := stream.read(8)) == 8:
                 frame = head + stream.read(struct.unpack("<I", head[:4])[0])
-                self.frames.setdefault(frame_type(frame), frame)
+                self.frames.append(frame)
                 target.sendall(frame)
         with suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
@@ -154,6 +154,11 @@ def frame_type(frame: bytes) -> tuple[int, ...]:
     return (kind, body[0]) if kind == APPENDED else (kind,)
 
 
+def one_of_each_type(frames: list[bytes]) -> bytes:
+    first = {frame_type(frame): frame for frame in reversed(frames)}
+    return b"".join(frame for _, frame in sorted(first.items()))
+
+
 def move_leader(to: int) -> None:
     body = json.dumps({"to": to}).encode()
     wait_for("a transfer", lambda: admin(1, "/v1/cluster/transfer_leadership", "POST", body))
@@ -162,7 +167,7 @@ def move_leader(to: int) -> None:
 
 def write_log_only(data: Path, out: Path) -> None:
     """Two nodes hand leadership over and back. Node 2 is removed, and node 1 is killed before any checkpoint."""
-    frames: dict[tuple[int, ...], bytes] = {}
+    frames: list[bytes] = []
     seeds = ",".join(address(node, ADVERTISED_RPC) for node in (1, 2))
     with ExitStack() as stack:
         for node, directory in (1, data), (2, data.with_name("second")):
@@ -178,7 +183,7 @@ def write_log_only(data: Path, out: Path) -> None:
         admin(2, "/v1/cluster/status")
         wait_for("the removal", lambda: admin(1, "/v1/cluster/nodes/2", "DELETE"))
         del producer
-    (out / "peer-frames.bin").write_bytes(b"".join(frame for _, frame in sorted(frames.items())))
+    (out / "peer-frames.bin").write_bytes(one_of_each_type(frames))
 
 
 def write_checkpoint(data: Path, _out: Path) -> None:

@@ -480,4 +480,4 @@ use katomic::state::command::link::{
 // Added by e1cf40b1
 use katomic::state::command::link::{LinkOptions as _, LinkUpdate as _, Review as _};
 
-// e5176cce added no paths.
+// e5176cce and e95ad120 added no paths.

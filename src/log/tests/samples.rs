@@ -1,5 +1,7 @@
 //! Opens data directories and peer frames that released builds wrote. `samples/README.md` lists them.
 
+mod level_5;
+
 use bytes::Bytes;
 
 use super::*;
@@ -7,6 +9,7 @@ use crate::leader::request::EndTxn;
 use crate::log::cluster::identity::Role;
 use crate::log::cluster::membership::Change;
 use crate::log::entry::Stored;
+use crate::log::fitness::Report;
 use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::message::{self, Answer, Class, Hello, PeerRequest};
@@ -129,7 +132,8 @@ impl TestNode {
     /// Sends EndTxn(commit) as the sample's producer would, and returns whether it committed.
     async fn commits(&self, transactional_id: &str) -> bool {
         let producer = self.log.read(|machine| machine.transactions().get(transactional_id).unwrap().producer);
-        let end = EndTxn { version: 3, transactional_id: transactional_id.into(), producer, commit: true };
+        let version = if transactional_id.starts_with("tv2-") { 5 } else { 3 };
+        let end = EndTxn { version, transactional_id: transactional_id.into(), producer, commit: true };
         match self.ask(Request::EndTxn(end)).await {
             Some(Response::Ended(_)) => true,
             Some(Response::Refused(_)) => false,
@@ -374,7 +378,15 @@ impl Decoded {
                 self.entries.extend(request.entries.iter().cloned());
                 message::encode_append(&request, &in_sync)
             }
-            message::APPENDED => vec![message::encode_appended(&message::decode_appended(body).unwrap())],
+            message::APPENDED => {
+                let result = message::encode_appended(&message::decode_appended(body.clone()).unwrap());
+                let mut pieces = vec![result.clone()];
+                if body.len() > result.len() {
+                    let report: Report = postcard::from_bytes(&body[result.len()..]).unwrap();
+                    pieces.push(Bytes::from(postcard::to_extend(&report, Vec::<u8>::new()).unwrap()));
+                }
+                pieces
+            }
             kind => panic!("a frame of kind {kind}"),
         }
     }
@@ -424,9 +436,9 @@ async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
 }
 
 #[tokio::test]
-async fn frames_of_feature_levels_2_to_4_are_decoded_and_encoded_to_the_same_bytes() {
-    let levels = [FeatureLevel::ATOMIC, FeatureLevel::QUEUES, FeatureLevel::AGEING];
-    for (release, level) in ["940c7345", "e1cf40b1", "e5176cce"].into_iter().zip(levels) {
+async fn frames_of_feature_levels_2_to_5_are_decoded_and_encoded_to_the_same_bytes() {
+    let levels = [FeatureLevel::ATOMIC, FeatureLevel::QUEUES, FeatureLevel::AGEING, FeatureLevel::STANDBY];
+    for (release, level) in ["940c7345", "e1cf40b1", "e5176cce", "e95ad120"].into_iter().zip(levels) {
         let Decoded { hellos, entries, capabilities, .. } = Decoded::of(release).await;
         assert!(capabilities.iter().all(|peer| peer.supported == level));
         for (hello, caller) in hellos.iter().zip(capabilities) {

@@ -4,6 +4,7 @@
 mod level_2;
 mod level_3;
 mod level_4;
+mod level_5;
 
 use std::path::{Path, PathBuf};
 
@@ -120,12 +121,17 @@ fn has_members(rig: &Rig) {
     }
 }
 
-fn commits_the_open_transaction(rig: &Rig) {
+/// Sends EndTxn(commit) as the sample's producer would, and returns the error code.
+fn commit(rig: &Rig, id: &'static str, version: i16) -> i16 {
     let mut client = rig.broker.connect();
-    let describe = m::DescribeTransactionsRequest::default().with_transactional_ids(vec![named("open")]);
+    let describe = m::DescribeTransactionsRequest::default().with_transactional_ids(vec![named(id)]);
     let found = &client.ask(&describe, 0).unwrap().transaction_states[0];
     let writer = Writer { id: found.producer_id.0, epoch: found.producer_epoch, transactional: true };
-    assert_eq!(Producer { client, id: named("open"), writer }.end(true, 3).error_code, 0);
+    Producer { client, id: named(id), writer }.end(true, version).error_code
+}
+
+fn commits_the_open_transaction(rig: &Rig) {
+    assert_eq!(commit(rig, "open", 3), 0);
     assert_eq!((keys(rig, "events"), offset(rig, "open")), (format!("{HISTORY}open-0 open-1 "), 3));
 }
 
