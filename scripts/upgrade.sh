@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Upgrades three nodes one by one under load: a plain producer, a transactional one, and a group member that copies
-# their records in transactions.
+# Upgrades three nodes one by one under load: a plain producer, a transactional one, and two librdkafka group members
+# that copy their records in transactions with offsets.
 #
 #   scripts/upgrade.sh [--from OLD] [--to NEW] [--build] [--keep]
 #
@@ -14,11 +14,14 @@
 # refuse the data directory. No write of the two producers may fail, and no record may be lost or doubled.
 # Schemas are written to `_schemas` as by an external registry below level 2, and then through the built-in one.
 # After each step, every upgraded node must serve every schema under its id.
-# Send order must be refused below level 2. From then on the group member's output has it, and each step repeats all
+# Send order must be refused below level 2. From then on one group member's output has it, and each step repeats all
 # atomic writes so far, which their receipts must answer. The status page must not begin to show records without a setting.
 # From level 3 on, a queue's worker runs through all steps, and each step adds a partition. Every job must give one output
 # or one dead letter. A group without workers must get the added partitions' queues at level 4, and not before.
-# From level 4 on, one reader of `__consumer_offsets` must get the group member's commits after each step, without a reset.
+# From level 4 on, one reader of `__consumer_offsets` must get that member's commits after each step, without a reset.
+# From a release with level 5, the leader is also killed while the other member is busy. Each build must recover the other's
+# standby without an abort. After two crashes, an old leader may abort a transaction or fence that member, which then goes on
+# from its committed offset.
 # The last line is `upgrade: PASS ...` or `upgrade: FAIL ...`.
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

@@ -18,13 +18,15 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import Failure, until
 from harness.nodes import request
-from measure import TOPIC, at_work, cluster
+from measure import TOPIC, Writer, at_work, cluster
 from offsets_reader import OFFSETS_TOPIC_LEVEL, OffsetsReader
 from queue_jobs import QUEUE_LEVEL, QueueJobs
 from schema_ids import SchemaIds
 from upgrade import compared
 
 COPIES = "copies"
+# Unlike COPIES, it never gets send order, so its transactions can stay in memory.
+OUTPUTS = "results"
 STEPS = "steps"
 NODES = ("1", "2", "3")
 COORDINATOR_MOVED = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError._TRANSPORT)
@@ -33,6 +35,8 @@ WITHIN_SECONDS = 120
 OBSERVE_SECONDS = 3
 # From this level on, there are send order, atomic writes and the HTTP listeners.
 HTTP_LEVEL = 2
+# From this level on, the crash of one node aborts no transaction.
+STANDBY_LEVEL = 5
 LISTENERS = "katomic.registry.addr={registry}\nkatomic.http.proxy.addr={http}"
 
 
@@ -51,13 +55,17 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
 class Copier(threading.Thread):
     """A group member that copies every record exactly once, with its offsets in the transaction."""
 
-    def __init__(self, bootstrap: str) -> None:
-        super().__init__(daemon=True)
+    def __init__(self, bootstrap: str, name: str, output: str) -> None:
+        super().__init__(name=name, daemon=True)
         common = {"bootstrap.servers": bootstrap, "metadata.recovery.strategy": "none", "log_level": 2}
-        group = {"group.id": "copier", "enable.auto.commit": False, "auto.offset.reset": "earliest"}
+        group = {"group.id": name, "enable.auto.commit": False, "auto.offset.reset": "earliest"}
         self.consumer = Consumer(common | group)
-        self.producer = Producer(common | {"transactional.id": "copier"})
-        self.copied, self.aborted = 0, 0
+        self.settings, self.output = common | {"transactional.id": name}, output
+        self.producer = Producer(self.settings)
+        self.copied, self.aborted, self.fenced = 0, 0, 0
+        self.may_be_fenced = False
+        # The offset of the last transaction that it has begun.
+        self.attempted = 0
         self.error: str | None = None
 
     def run(self) -> None:
@@ -65,9 +73,23 @@ class Copier(threading.Thread):
             self.producer.init_transactions(60)
             self.consumer.subscribe([TOPIC])
             while True:
-                self.copy_some()
+                try:
+                    self.copy_some()
+                except KafkaException as error:
+                    if not (self.may_be_fenced and error.args[0].fatal()):
+                        raise
+                    self.replace_producer()
         except KafkaException as error:
             self.error = str(error)
+
+    def replace_producer(self) -> None:
+        """After a fatal error, only the committed offset tells whether the last transaction has committed."""
+        self.producer = Producer(self.settings)
+        retry(lambda: self.producer.init_transactions(60))
+        if self.committed() == self.attempted:
+            self.copied = self.attempted
+        self.rewind()
+        self.fenced += 1
 
     def copy_some(self) -> None:
         records = [record for record in self.consumer.consume(200, 0.1) if not record.error()]
@@ -75,12 +97,12 @@ class Copier(threading.Thread):
         if [record.offset() for record in records] != list(range(self.copied, self.copied + len(records))):
             self.rewind()
         elif records:
+            self.attempted = self.copied + len(records)
             self.producer.begin_transaction()
-            for record in records:
-                self.producer.produce(COPIES, record.value())
-            offsets = [TopicPartition(TOPIC, 0, self.copied + len(records))]
+            offsets = [TopicPartition(TOPIC, 0, self.attempted)]
             member = self.consumer.consumer_group_metadata()
             try:
+                self.send([record.value() for record in records])
                 retry(lambda: self.producer.send_offsets_to_transaction(offsets, member, 60))
                 retry(lambda: self.producer.commit_transaction(60))
                 self.copied += len(records)
@@ -91,18 +113,28 @@ class Copier(threading.Thread):
                 retry(lambda: self.producer.abort_transaction(60))
                 self.rewind()
 
-    def rewind(self) -> None:
-        """Returns to the group's committed offset, and checks that it is that of the last commit."""
+    def send(self, values: list[bytes | None]) -> None:
+        try:
+            for value in values:
+                self.producer.produce(self.output, value)
+        except KafkaException as error:
+            # The transaction has failed meanwhile. The next call says how.
+            if error.args[0].code() not in (KafkaError._STATE, KafkaError._FATAL):
+                raise
+
+    def committed(self) -> int:
         while True:
             try:
-                committed = self.consumer.committed([TopicPartition(TOPIC, 0)], 60)[0].offset
-                break
+                return max(int(self.consumer.committed([TopicPartition(TOPIC, 0)], 60)[0].offset), 0)
             except KafkaException as error:
                 # librdkafka does not repeat this request when the coordinator has moved.
                 if error.args[0].code() not in COORDINATOR_MOVED:
                     raise
                 time.sleep(0.1)
-        if max(committed, 0) != self.copied:
+
+    def rewind(self) -> None:
+        """Returns to the group's committed offset, and checks that it is that of the last commit."""
+        if (committed := self.committed()) != self.copied:
             self.error = f"the group's offset is {committed} after {self.copied} copies"
         # Fails while the partition is not assigned. The next assignment starts at the committed offset.
         with suppress(KafkaException):
@@ -136,9 +168,9 @@ def read(bootstrap: str, topic: str) -> list[bytes | None]:
 class Upgrade:
     """The steps of the upgrade. Each waits until all clients have made progress again."""
 
-    def __init__(self, progress: Callable[[], list[int]], group_aborts: Callable[[], int]) -> None:
+    def __init__(self, writers: list[Writer], worker: Copier, copier: Copier) -> None:
         self.dir, self.old, self.new = Path(sys.argv[2]), sys.argv[3], sys.argv[4]
-        self.progress, self.group_aborts = progress, group_aborts
+        self.writers, self.worker, self.members = writers, worker, (worker, copier)
         self.running = set(NODES)
         self.initial_level = self.level("1")
         self.schemas = SchemaIds(cluster("bootstrap"))
@@ -147,6 +179,15 @@ class Upgrade:
         self.showed_records = request(self.address(cluster("leader"), "ADMIN"), "GET /v1/overview/login")[0] == 200
         self.queue: QueueJobs | None = None
         self.offsets: OffsetsReader | None = None
+
+    def progress(self) -> list[int]:
+        for member in self.members:
+            if member.error:
+                fail(f"the group member {member.name} failed: {member.error}")
+        return [len(writer.times) for writer in self.writers] + [member.copied for member in self.members]
+
+    def group_aborts(self) -> int:
+        return sum(member.aborted for member in self.members)
 
     def address(self, node: str, port: str) -> str:
         ports = dict(line.split("=") for line in (self.dir / f"node-{node}/ports").read_text().split())
@@ -176,6 +217,9 @@ class Upgrade:
 
     def restart(self, node: str, program: str, setting: str = "") -> None:
         self.stop(node)
+        self.start(node, program, setting)
+
+    def start(self, node: str, program: str, setting: str = "") -> None:
         self.launch(node, program, setting)
         wait_for(f"node {node} is ready", lambda: self.get(node, "/v1/status/ready"))
         wait_for(f"node {node} follows", lambda: self.get(node, "/v1/cluster/health_overview")["is_healthy"])
@@ -228,6 +272,54 @@ class Upgrade:
         if not (is_refused if level < HTTP_LEVEL else done.returncode == 0):
             fail(f"{step}: at level {level}, send order gives: {done.stdout}{done.stderr}")
 
+    def kill_busy_leader(self, leader: str, *others: str) -> None:
+        """Kills nodes while the worker's transactions are in the leader's memory."""
+        self.lead(leader)
+        describe = [self.new, "txn", "describe", self.worker.name, "--json", "--bootstrap", cluster("bootstrap")]
+
+        def is_in_memory() -> bool:
+            copied = self.worker.copied
+            wait_for("the worker commits", lambda: self.progress() and self.worker.copied > copied)
+            return json.loads(subprocess.check_output(describe))[0]["logged"] is None
+
+        wait_for("the worker is busy", is_in_memory)
+        cluster("kill", leader, *others)
+        self.running -= {leader, *others}
+
+    def crash_leader(self, leader: str, program: str, step: str) -> None:
+        """The next leader must recover the standby, so that no client notices."""
+        aborts = self.group_aborts()
+        self.kill_busy_leader(leader)
+        self.expect(self.initial_level, step)
+        if self.group_aborts() > aborts:
+            fail(f"{step}: a transaction of a group member was aborted")
+        self.start(leader, program)
+
+    def lose_standby(self, new: str, old: str) -> None:
+        """Kills the only new node, which leads, and an old one. The next leader is old, and has too few standbys."""
+        aborts = [len(writer.aborted) for writer in self.writers]
+        self.worker.may_be_fenced = True
+        self.kill_busy_leader(new, old)
+        self.launch(old, self.old)
+        wait_for(f"node {old} is ready", lambda: self.get(old, "/v1/status/ready"))
+        self.running.add(old)
+        self.expect(self.initial_level, "an old leader follows two crashes")
+        self.worker.may_be_fenced = False
+        for writer, count in zip(self.writers, aborts, strict=True):
+            del writer.aborted[count:]
+        self.start(new, self.new)
+
+    def crash_new_leader(self, new: str, old: str) -> None:
+        self.crash_leader(new, self.new, "an old leader has recovered the standby of a new one")
+        # 0.5.0 gives the worker no grant, and fences it for one that it cannot settle.
+        gives_grants = [b" 0.5.0 " not in subprocess.check_output([it, "--version"]) for it in (self.old, self.new)]
+        # A stall just before the kill can cost the worker its grant.
+        for _ in range(3):
+            self.lose_standby(new, old)
+            if self.worker.fenced or gives_grants != [False, True]:
+                return
+        fail("the old leader has not fenced the worker, so the new one gave it no grant")
+
     def run(self) -> int:
         """Returns the feature level at the end."""
         last = cluster("leader")
@@ -241,8 +333,13 @@ class Upgrade:
         self.expect(held, "an old leader has a new follower")
         self.lead(first)
         self.expect(held, "a new leader has two old followers")
+        if held >= STANDBY_LEVEL:
+            self.crash_new_leader(first, second)
+            self.lead(first)
         self.restart(second, self.new)
         self.expect(held, "one old follower is left")
+        if held >= STANDBY_LEVEL:
+            self.crash_leader(last, self.old, "a new leader has recovered the standby of an old one")
         self.stop(last)
         self.expect(held, "the last old node is down")
         self.restart(last, self.new, f"katomic.feature.level.max={held}")
@@ -319,29 +416,26 @@ def main() -> None:
     bootstrap = cluster("bootstrap")
     writers = at_work(bootstrap)
     admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 2})
-    for created in admin.create_topics([NewTopic(name, 1, 3) for name in (COPIES, STEPS)]).values():
+    for created in admin.create_topics([NewTopic(name, 1, 3) for name in (COPIES, OUTPUTS, STEPS)]).values():
         created.result(30)
-    copier = Copier(bootstrap)
+    worker, copier = Copier(bootstrap, "worker", OUTPUTS), Copier(bootstrap, "copier", COPIES)
+    worker.start()
     copier.start()
-
-    def progress() -> list[int]:
-        if copier.error:
-            fail(f"the group member failed: {copier.error}")
-        return [len(writer.times) for writer in writers] + [copier.copied]
-
-    wait_for("all clients work", lambda: all(progress()))
-    level = Upgrade(progress, lambda: copier.aborted).run()
+    upgrade = Upgrade(writers, worker, copier)
+    wait_for("all clients work", lambda: all(upgrade.progress()))
+    level = upgrade.run()
     if wrong := compared(bootstrap, writers):
         fail(wrong)
     if errors := [text for writer in writers for text in writer.failed + writer.aborted]:
         fail(f"{len(errors)} writes failed: {errors[0]}")
     written = read(bootstrap, TOPIC)
-    wait_for("every record is copied", lambda: progress()[-1] >= len(written))
-    copies = read(bootstrap, COPIES)
-    if copies != written:
-        lost, doubled = Counter(written) - Counter(copies), Counter(copies) - Counter(written)
-        fail(f"the copies differ: {lost.total()} lost, {doubled.total()} doubled")
-    print(f"upgrade: PASS level={level} written={len(written)} copied={len(copies)} group_aborts={copier.aborted}")
+    wait_for("every record is copied", lambda: min(upgrade.progress()[-2:]) >= len(written))
+    for topic in COPIES, OUTPUTS:
+        if (copies := read(bootstrap, topic)) != written:
+            lost, doubled = Counter(written) - Counter(copies), Counter(copies) - Counter(written)
+            fail(f"the records of {topic} differ: {lost.total()} lost, {doubled.total()} doubled")
+    errors_handled = f"group_aborts={upgrade.group_aborts()} fenced={worker.fenced}"
+    print(f"upgrade: PASS level={level} written={len(written)} copied={len(copies)} {errors_handled}")
 
 
 if __name__ == "__main__":
