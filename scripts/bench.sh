@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Measures a release build of Katomic in turns with Apache Kafka, and with a server that does the least possible work.
 # usage: scripts/bench.sh [--quick|--full] [--nodes 1|3|5] [--only STAGES] [--rounds N] [--duration S] [--warmup S]
-#                         [--baseline BINARY] [--resume [DIR]] [--keep]
+#                         [--kafka-window S] [--baseline BINARY] [--resume [DIR]] [--keep]
 #                         [--megabits N] [--queue-ms MS] [--congestion cubic|bbr] [--settle S]
 #
 # --help explains the options, and docs/benchmarks.md the method.

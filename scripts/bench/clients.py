@@ -4,10 +4,11 @@ import json
 import os
 import subprocess
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import harness
 from harness.measuring import ticks
 from servers import Katomic, Server
 
@@ -99,15 +100,47 @@ def franz_go(server: Server, flags: str, warmup: float, seconds: float) -> Run:
 SEND_ORDER = "katomic.default.txn.order=send"
 
 
-def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds: float) -> Run:
+def counting_entries(lines: Iterable[str], server: Server) -> Run:
+    """Follows a client, and counts only the entries of the measured span: a producer's first commits take more."""
+    counts: list[dict[str, float]] = []
+
+    def counted() -> Iterator[str]:
+        for line in lines:
+            yield line
+            if '"mark"' in line:
+                counts.append(server.counters())
+
+    run = follow(counted(), server)
+    grown = {name: counts[1][name] - value for name, value in counts[0].items()} if len(counts) == 2 else {}
+    if grown.get("txn_commits"):
+        run.metrics["span_entries_per_txn"] = grown["txn_entries"] / grown["txn_commits"]
+    return run
+
+
+def write_first_record(server: Server, topic: str) -> None:
+    """`katomic topic produce` does not find a partition's leader on Kafka."""
+    # --help works without confluent-kafka.
+    from confluent_kafka import Producer
+
+    producer = Producer({"bootstrap.servers": server.address, "linger.ms": 0})
+    producer.produce(topic, b"first")
+    if producer.flush(60):
+        raise harness.Failure(f"{topic} takes no record")
+
+
+def librdkafka(server: Server, mode: str, records: int, warmup: float, seconds: float, topics: int = 3) -> Run:
     """Runs the fan-out worker in a mode: ordered, deduplicated, fused, restartable, memory or logged."""
+
+    def topic(*words: object) -> None:
+        harness.run(os.environ["KATOMIC_BIN"], "topic", *words, "--bootstrap", server.address)
+
+    has_markers = SEND_ORDER in server.setup.settings if isinstance(server, Katomic) else mode != "ordered"
     name = f"{time.monotonic_ns():x}"
-    source, shards = f"source-{name}", [f"shard-{name}-{number}" for number in range(3)]
+    source, shards = f"source-{name}", [f"shard-{name}-{number}" for number in range(topics)]
     dedupe = ["--config", "katomic.dedupe.header=dispatch_id"] if mode == "deduplicated" else []
-    server.cli("topic", "create", source, "--partitions", 1)
-    server.cli("topic", "produce", source, stdin="first\n")
-    for shard in shards:
-        server.cli("topic", "create", shard, "--partitions", 1, *dedupe)
+    topic("create", source, "--partitions", 1)
+    topic("create", *shards, "--partitions", 1, *dedupe)
+    write_first_record(server, source)
     settings = {
         "bootstrap": server.address,
         "mode": "transactions" if mode in ("restartable", "memory", "logged") else mode,
@@ -116,14 +149,14 @@ def librdkafka(server: Katomic, mode: str, records: int, warmup: float, seconds:
         "source": source,
         "shards": ",".join(shards),
         "records": records,
-        "markers": min(records, len(shards)) if SEND_ORDER in server.setup.settings else 0,
+        "markers": min(records, len(shards)) if has_markers else 0,
         "warmup": warmup,
         "duration": seconds,
     }
     words = [os.environ["BENCH_WORKER"], *(f"{key}={value}" for key, value in settings.items())]
     with subprocess.Popen(["timeout", str(warmup + seconds + 60), *words], stdout=subprocess.PIPE, text=True) as worker:
         assert worker.stdout
-        run = follow(worker.stdout, server)
+        run = (counting_entries if topics > 3 else follow)(worker.stdout, server)
         worker.terminate()
-    server.cli("topic", "delete", source, *shards)
+    topic("delete", source, *shards)
     return run

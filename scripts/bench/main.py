@@ -37,6 +37,8 @@ def parser() -> argparse.ArgumentParser:
     flags.add_argument("--rounds", type=int, help=f"paired rounds of each row (default: {Form.rounds})")
     flags.add_argument("--duration", type=float, help=f"measured seconds of a round (default: {Form.duration:g})")
     flags.add_argument("--warmup", type=float, help=f"seconds before them (default: {Form.warmup:g})")
+    window = f"seconds of each of the 5 to 10 windows of Kafka's long warm-up (default: {Form.first_window:g})"
+    flags.add_argument("--kafka-window", type=float, dest="first_window", metavar="S", help=window)
     flags.add_argument("--baseline", type=Path, metavar="BINARY", help="compare with another build too")
     flags.add_argument("--resume", nargs="?", const="", metavar="DIR", help="go on with the newest run, or that in DIR")
     flags.add_argument("--keep", action="store_true", help="keep the last data directories of Katomic")
@@ -63,9 +65,10 @@ def options_and_folder() -> tuple[argparse.Namespace, Path]:
 
 def form_of(options: argparse.Namespace) -> Form:
     form = QUICK if options.quick else Form(warmup=3, duration=10, jvm_warmup=60) if options.full else Form()
-    given = {name: value for name in ("rounds", "duration", "warmup") if (value := getattr(options, name)) is not None}
-    if given.get("rounds", 1) < 1 or given.get("duration", 1) <= 0 or given.get("warmup", 0) < 0:
-        parser().error("--rounds and --duration must be positive, and --warmup not negative")
+    positive = "rounds", "duration", "first_window"
+    given = {name: value for name in (*positive, "warmup") if (value := getattr(options, name)) is not None}
+    if any(given.get(name, 1) <= 0 for name in positive) or given.get("warmup", 0) < 0:
+        parser().error("--rounds, --duration and --kafka-window must be positive, and --warmup not negative")
     links = {name: value for name in vars(form.links) if (value := getattr(options, name)) is not None}
     if links and "wide" not in (options.only or ""):
         parser().error("the options of limited networks need --only wide or wide-katomic")
@@ -124,7 +127,8 @@ def main() -> int:
     plots.draw(results, out)
     print(report, end="")
     problems = [f"{name}: {problem}" for name, row in results.all().items() for problem in row.problems]
-    if not problems and set(stages) >= set(DEFAULT) and form.rounds >= Form.rounds and not options.quick:
+    is_thorough = form.rounds >= Form.rounds and form.first_window >= Form.first_window and not options.quick
+    if not problems and set(stages) >= set(DEFAULT) and is_thorough:
         page = ROOT / "docs" / "benchmarks.md"
         text = re.sub(r"(?<=The tables are from )[^,]+", time.strftime("%Y-%m-%d"), page.read_text())
         page.write_text(tables.fill_in(text, found))

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import subprocess
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
@@ -130,12 +131,17 @@ def shaped(megabits: int, out: Path) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def kafka(nodes: int, variant: str, out: Path, *settings: str) -> Iterator[Server]:
+def kafka(nodes: int, variant: str, out: Path, *settings: str, round_trip_micros: int = 0) -> Iterator[Server]:
     """Runs Apache Kafka. The variant is plain, tuned, fsync or tv1."""
     launcher, data = Path(os.environ["BENCH_KAFKA"]), out / "kafka"
     flags = {"tuned": ["--set", "add.partitions.to.txn.retry.backoff.ms=1"], "fsync": ["--fsync"]}.get(variant, [])
     flags += [word for setting in settings for word in ("--set", setting)]
+    relay = None
     try:
+        if round_trip_micros:
+            routes = (f"{KAFKA_PORT + 20 + node}:{KAFKA_PORT + 10 + node}" for node in range(nodes))
+            relay = subprocess.Popen([os.environ["BENCH_RELAY"], str(round_trip_micros // 2), *routes])
+            flags += ["--relay", str(KAFKA_PORT + 20)]
         single = ["--single"] if nodes == 1 else []
         address = run(launcher / "up", "--fresh", "--data", data, "--port", KAFKA_PORT, *single, *flags).strip()
         if variant == "tv1":
@@ -144,6 +150,9 @@ def kafka(nodes: int, variant: str, out: Path, *settings: str) -> Iterator[Serve
         yield Server(address, [int(file.read_text()) for file in data.glob("node-*/pid")])
     finally:
         run(launcher / "down", "--data", data, "--wipe")
+        if relay:
+            relay.kill()
+            relay.wait()
 
 
 @contextlib.contextmanager

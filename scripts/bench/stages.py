@@ -33,6 +33,9 @@ ALL_MODES = (
 LOGGED = "--client-prop transactional.id=logged.java"
 # Syncs this slow outweigh everything else, so a commit's latency counts its sequential rounds.
 COUNTING_SYNC_MS = 20
+FAN_OUT_RECORDS, FAN_OUT_PARTITIONS = 128, 64
+# The worker's time to find that many partitions, and to become a busy producer.
+FAN_OUT_START_SECONDS = 2
 
 
 def worker(mode: str, rate: int) -> str:
@@ -335,6 +338,25 @@ def realistic(stage: Stage) -> None:
     stage.results.measure("3-rounds", every_client(stage, slow), 1, 0.8, 0.7)
 
 
+def fan_out(stage: Stage, micros: int) -> None:
+    """The worker writes to many partitions. A round trip between nodes, and Katomic's syncs, take `micros`."""
+    form, name = stage.form, "fan-out-realistic" if micros else "fan-out"
+
+    def side(server: Server, mode: str, stretch: float = 1) -> Side:
+        def run(warmup: float, seconds: float) -> clients.Run:
+            times = FAN_OUT_START_SECONDS + stretch * warmup, stretch * seconds
+            return clients.librdkafka(server, mode, FAN_OUT_RECORDS, *times, FAN_OUT_PARTITIONS)
+
+        return Side(server, run)
+
+    kafka = stage.stack.enter_context(servers.kafka(3, "tuned", stage.results.out, round_trip_micros=micros))
+    stage.warm_kafka(name, side(kafka, "memory"), form.first_window)
+    ours = stage.katomic(Setup(3, sync_micros=micros, round_trip_micros=micros))
+    sides = {"katomic": side(ours, "memory"), "ordered": side(ours, "ordered")}
+    sides["kafka"] = side(kafka, "memory", form.stretch)
+    stage.results.measure(f"3-{name}", sides, form.rounds, form.warmup, form.duration)
+
+
 def checks(stage: Stage) -> None:
     """Workloads that read everything back."""
     server = stage.katomic(Setup(stage.nodes))
@@ -401,6 +423,8 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "send-order"): send_order,
     (3, "send-order-kafka"): send_order_against_kafka,
     (3, "realistic"): realistic,
+    (3, "fan-out"): functools.partial(fan_out, micros=0),
+    (3, "fan-out-realistic"): functools.partial(fan_out, micros=1000),
     **{(3, variant): kafka_stage(variant) for variant in ("tuned", "plain", "fsync", "tv1")},
     (3, "shared"): lambda stage: shared(stage, with_warm_kafka(stage, "tuned")),
     (3, "steady"): steady_spreads,
@@ -428,5 +452,7 @@ OTHER_KAFKAS = {(3, "plain"), (3, "fsync"), (3, "tv1"), (1, "fsync"), (3, "send-
 NEED_ROOT = ("settings", "shaped", "wide", "wide-katomic")
 # "shared" is a part of "tuned", and the steady stages take two hours.
 BASELINES = ("baseline", "baseline-txn", "baseline-shared")
-ON_REQUEST = (*BASELINES, "listeners", "shared", "steady", "steady-deletion", "steady-kafka", *NEED_ROOT)
+# Each of these warms up a Kafka of its own.
+FAN_OUTS = ("fan-out", "fan-out-realistic")
+ON_REQUEST = (*BASELINES, *FAN_OUTS, "listeners", "shared", "steady", "steady-deletion", "steady-kafka", *NEED_ROOT)
 DEFAULT = [stage for stage in STAGES if stage not in OTHER_KAFKAS and stage[1] not in ON_REQUEST]

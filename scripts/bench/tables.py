@@ -300,6 +300,19 @@ def realistic(results: Results) -> str:
     return table("client and mode | rounds | entries | p50, ms | server CPU, µs", lines)
 
 
+def fan_out(results: Results) -> str:
+    lines = []
+    for title, name, target in ("loopback", "3-fan-out", None), ("1 ms network and syncs", "3-fan-out-realistic", 1.0):
+        row = results.get(name)
+        for peer, bound in ("ordered", target), ("kafka", None):
+            if row.ratios("katomic", peer, P50):
+                lines.append(line(row, Figure(f"{title}: transaction p50, ms", name, P50, peer, bound)))
+        if entries := row.median("katomic", "span_entries_per_txn"):
+            verdict = "≤ 1.1" if round(entries, 2) <= 1.1 else "≤ 1.1, **missed**"
+            lines.append([f"{title}: entries per transaction", number(entries), "", "", verdict, ""])
+    return table("measurement | Katomic | compared with | ratio | target | server CPU, µs", lines)
+
+
 def readings(results: Results) -> str:
     recovery, sizes = results.get("1-recovery"), results.get("1-flat-sizes")
     entries = [("3-floor-txn-1", "katomic", "Java (TV2)"), ("3-entries", "memory", "librdkafka (TV1)")]
@@ -337,6 +350,7 @@ def all_tables(results: Results) -> dict[str, str]:
         "steady-events": steady_events(results),
         "librdkafka": comparisons(results, librdkafka()),
         "realistic": realistic(results),
+        "fan-out": fan_out(results),
         "one-round": comparisons(results, one_round()),
         "send-order": comparisons(results, send_order()),
         "listeners": comparisons(results, listeners()),

@@ -12,6 +12,8 @@ use crate::source::{Job, Source, offsets_behind};
 use crate::{Settings, open_sink};
 
 const PAYLOAD_BYTES: usize = 512;
+/// Kafka writes a transaction's markers after it has answered the commit.
+const MARKERS_WITHIN: Duration = Duration::from_secs(5);
 
 struct Bench {
     settings: Settings,
@@ -76,10 +78,18 @@ pub async fn run(settings: Settings) -> KafkaResult<()> {
     println!(r#"{{"mark":"end"}}"#);
     times.sort_unstable();
     let [p50, p99] = [50, 99].map(|percent| times[(times.len() - 1) * percent / 100].as_secs_f64() * 1e3);
-    let offsets = shards.iter().map(|shard| bench.source.end_offset(shard)).sum::<KafkaResult<i64>>()?;
-    // In send order, each batch has this many markers, which take offsets too.
+    // In send order and on Kafka, each batch has this many markers, which take offsets too.
     let markers: i64 = bench.settings.get("markers").parse().expect("a number");
-    let stored = offsets - markers * bench.sent / records as i64;
+    bench.source.pause()?;
+    let deadline = Instant::now() + MARKERS_WITHIN;
+    let stored = loop {
+        let is_last_try = Instant::now() >= deadline;
+        let offsets = shards.iter().map(|shard| bench.source.end_offset(shard)).sum::<KafkaResult<i64>>()?;
+        let stored = offsets - markers * bench.sent / bench.records;
+        if stored >= bench.sent || is_last_try {
+            break stored;
+        }
+    };
     let problems = if stored == bench.sent { String::new() } else { format!(r#""{stored} of {} stored""#, bench.sent) };
     println!(
         r#"{{"problems":[{problems}],"metrics":{{"tps":{per_second},"commit_p50_ms":{p50},"commit_p99_ms":{p99}}}}}"#

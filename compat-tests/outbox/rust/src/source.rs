@@ -146,6 +146,11 @@ impl Source {
         sought.elements().iter().try_for_each(|one| one.error())
     }
 
+    /// Stops fetching. Otherwise each other request to the source's leader waits behind a fetch.
+    pub fn pause(&self) -> KafkaResult<()> {
+        self.consumer.pause(&self.consumer.assignment()?)
+    }
+
     /// Returns the end offset of a topic's first partition.
     pub fn end_offset(&self, topic: &str) -> KafkaResult<i64> {
         Ok(self.consumer.fetch_watermarks(topic, 0, TIMEOUT)?.1)
