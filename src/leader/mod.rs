@@ -56,6 +56,7 @@ use crate::types::{ConnectionId, LogIndex, Now, PartitionFacts, Refusal, Term, T
 pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
 pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
+pub(crate) use produce::cuts::{awaits_cut, cut, needs_cuts};
 use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
 pub(crate) use transactions::aborts::AbortCause;
@@ -63,7 +64,7 @@ pub(crate) use transactions::logged::LoggedReason;
 pub(crate) use transactions::placement::StagingStats;
 pub(crate) use transactions::standby::StandbyChange;
 pub(crate) use transactions::standby::protection::{Cover, Exposure};
-pub(crate) use transactions::standby::recovery::KeptStage;
+pub(crate) use transactions::standby::recovery::{Collected, KeptStage};
 
 // The names of earlier releases.
 #[doc(hidden)]

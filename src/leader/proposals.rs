@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::produce::cuts;
 use super::request::{ClientKey, Response, Token};
 use super::{Action, EventContext, Ticket};
 use crate::state::Machine;
@@ -67,6 +68,8 @@ pub(super) struct Proposals {
     last_ticket: u64,
     last_stamp: u64,
     in_flight: BTreeMap<Ticket, Purpose>,
+    /// The caller [cuts](cuts) the batches of each proposal. Otherwise that happens here.
+    pub leaves_cuts: bool,
 }
 
 /// The lowest stamp. At feature level 0 offsets use their log index as a stamp, so this is above every log index.
@@ -81,6 +84,11 @@ impl Proposals {
         self.last_stamp = stamps.map(|stamp| stamp.0).fold(STAMPS_FROM, u64::max);
     }
 
+    /// Continues after the stamp of a recovered offset.
+    pub fn note_stamp(&mut self, stamp: LogIndex) {
+        self.last_stamp = self.last_stamp.max(stamp.0);
+    }
+
     /// Returns the stamp for offsets that are staged or committed now. Of two offsets of a partition, the later stamp
     /// wins.
     pub fn next_stamp(&mut self) -> LogIndex {
@@ -91,7 +99,7 @@ impl Proposals {
     /// Proposes an entry. Offsets that it commits outside a transaction are stamped here.
     pub fn propose(&mut self, cx: &mut EventContext<'_>, command: Command, purpose: Purpose) -> Ticket {
         let stamps = cx.machine.feature_level() >= FeatureLevel::RESTARTS;
-        let command = match command {
+        let mut command = match command {
             Command::OffsetCommit(commit) if stamps => Command::StampedOffsetCommit(self.next_stamp(), commit),
             Command::Fused(fused) if stamps && fused.offsets.is_some() => {
                 Command::StampedFused(self.next_stamp(), fused)
@@ -101,6 +109,9 @@ impl Proposals {
             }
             other => other,
         };
+        if !self.leaves_cuts {
+            command.batches_mut().iter_mut().for_each(cuts::cut);
+        }
         assert!(command.feature_level() <= cx.machine.feature_level(), "every member can read what is proposed");
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);

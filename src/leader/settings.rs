@@ -81,6 +81,8 @@ pub struct StagingSettings {
     pub txn_bytes_max: usize,
     /// `katomic.txn.restartable.id.prefixes`: transactional ids whose TV1 transactions need no begin marker.
     pub restartable_id_prefixes: Vec<String>,
+    /// `katomic.txn.restartable.auto`: so are the ids of librdkafka producers that commit offsets.
+    pub(crate) is_restartable_auto: bool,
     /// `katomic.atomic.receipt.ms` of this node.
     pub(crate) receipt_ms: i64,
     /// `katomic.default.txn.order=send` on this node.
@@ -99,6 +101,7 @@ impl Default for StagingSettings {
             logged_id_prefixes: Vec::new(),
             txn_bytes_max: limits::TXN_BYTES_DEFAULT,
             restartable_id_prefixes: Vec::new(),
+            is_restartable_auto: true,
             receipt_ms: limits::RECEIPT_MS_DEFAULT,
             is_send_order_default: false,
             super_users: [].into(),
@@ -297,6 +300,7 @@ impl From<&Settings> for StagingSettings {
             auto: settings.txn_staging == "auto",
             logged_id_prefixes: prefixes(&settings.txn_logged_id_prefixes),
             restartable_id_prefixes: prefixes(&settings.others.added.restartable_id_prefixes),
+            is_restartable_auto: settings.others.added.restartable_auto,
             receipt_ms: settings.others.added.receipt_ms,
             is_send_order_default: settings.others.added.txn_order == "send",
             txn_bytes_max: bytes(settings.txn_bytes_max),

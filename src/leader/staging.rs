@@ -1,13 +1,9 @@
 //! What the sequencer asks and tells the leader about the places of open transactions: the log and the standby.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use super::transactions::queue::TransactionHandler;
-use super::transactions::standby::recovery::Recovery;
-use super::{Action, Cover, EventContext, Exposure, KeptStage, LoggedReason, Role, StandbyChange};
+use super::{Action, Collected, Cover, EventContext, Exposure, LoggedReason, Role, StandbyChange};
 use crate::state::Machine;
-use crate::types::{Now, Term};
+use crate::types::Now;
 
 /// The sequencer's handle for one call.
 pub(crate) struct StagingHandler<'a> {
@@ -24,6 +20,11 @@ impl<'a> StagingHandler<'a> {
     /// Returns what a crash of this leader would do to its transactions.
     pub fn exposure(self) -> Exposure {
         self.handler.transactions.exposure()
+    }
+
+    /// Returns whether the producer of a transaction from an earlier term has sent at most its records since.
+    pub fn awaits_producers(self) -> bool {
+        self.handler.transactions.awaits_producers()
     }
 
     /// Returns the changes for the standby, for the sequencer to take. Returns `None` unless this term has a standby.
@@ -47,13 +48,16 @@ impl<'a> StagingHandler<'a> {
         cx.out
     }
 
-    /// Returns the entries that settle the grants and markers of `ids`, for a term that has not started.
-    pub fn recover(
-        mut self,
-        at: (&Machine, Now, Term),
-        ids: &[String],
-        kept: BTreeMap<Arc<str>, KeptStage>,
-    ) -> Recovery {
-        self.handler.stage_handler().settle_collected(at, ids, kept)
+    /// Takes over the transactions of an earlier term's standby. Call it when the term has started, before any request.
+    pub fn adopt(mut self, machine: &Machine, now: Now, collected: Collected) -> Vec<Action> {
+        let Role::Leading(term) = self.role else { return Vec::new() };
+        let mut cx = EventContext { machine, now, term, out: Vec::new() };
+        self.handler.stage_handler().adopt(&mut cx, collected);
+        cx.out
+    }
+
+    /// Makes the leader propose batches that await their cut. The caller must cut them before Raft gets them.
+    pub fn leave_cuts(self) {
+        self.handler.proposals.leaves_cuts = true;
     }
 }

@@ -7,6 +7,7 @@ use kafka_protocol::records::{Compression, RecordBatchDecoder};
 use super::client::{CODECS, Client, NO_PID, Writer, batches_of, encode, record};
 use super::fetching::fetch_bytes;
 use super::harness::{Broker, found};
+use super::transactions::{Producer, transactional_id};
 
 /// A batch whose records have these ids, `-` for none, and their place in the batch as value.
 fn with_ids(writer: Writer, sequence: i32, ids: &[&str], compression: Compression) -> Bytes {
@@ -160,4 +161,35 @@ fn a_deduplicated_topic_refuses_malformed_batches_and_those_with_too_many_record
     let many = vec!["x"; 32_769];
     assert_eq!(send(&mut client, &topic, &with_ids(NO_PID, -1, &many, Compression::Zstd)).0, 10);
     assert!(stored(&mut client, &topic).is_empty());
+}
+
+#[test]
+fn a_transaction_drops_its_duplicates_from_small_and_large_batches_in_memory_and_in_the_log() {
+    for staging in ["katomic.txn.staging=memory", "katomic.txn.staging=replicated"] {
+        let Some(mut broker) = Broker::unless_kafka(&[staging]) else { return };
+        // Cutting the second size takes long enough to move the transaction to the log at its commit.
+        let topics = [3, 4_000].map(|records| {
+            let (topic, mut producer) = (topic(&broker), Producer::new(&broker, "kgo", &transactional_id()));
+            assert_eq!(send(&mut producer.client, &topic, &with_ids(NO_PID, -1, &["old"], Compression::None)).0, 0);
+            for first in [0, records] {
+                let new = (first..first + records - 1).map(|number| number.to_string());
+                let mut ids: Vec<String> = new.collect();
+                // The second batch repeats an id of the first.
+                ids.insert(1, if first == 0 { "old" } else { "0" }.to_owned());
+                let batch =
+                    with_ids(producer.writer, first, &Vec::from_iter(ids.iter().map(String::as_str)), Compression::Lz4);
+                assert_eq!(producer.produce(&topic, batch, 12).0, 0);
+            }
+            assert_eq!(producer.end(true, 5).error_code, 0);
+            (topic, records)
+        });
+        let moves = if staging.ends_with("memory") { 1.0 } else { 0.0 };
+        assert_eq!(broker.metric("katomic_txn_promotions_total"), Some(moves));
+        broker.restart();
+        for (topic, records) in topics {
+            let new = (0..records - 1).chain(records..2 * records - 1).map(|number| number.to_string());
+            let ids = stored(&mut broker.connect(), &topic).into_iter().map(|(_, id)| id);
+            assert!(ids.eq(std::iter::once("old".to_owned()).chain(new)), "{staging}, batches of {records}");
+        }
+    }
 }

@@ -48,6 +48,7 @@ mod metrics_page;
 mod moving;
 mod offsets;
 mod old_versions;
+mod one_entry;
 mod open_transactions;
 mod operator;
 mod outbox;

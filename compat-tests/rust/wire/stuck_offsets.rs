@@ -51,3 +51,24 @@ fn only_a_stuck_librdkafka_producer_is_disconnected_and_its_transaction_still_co
     let values: Vec<String> = read_all(&mut broker.connect(), &topic, 0).into_iter().map(|(_, value)| value).collect();
     assert_eq!(values, ["apache-kafka-java", "confluent-kafka-python", "librdkafka"]);
 }
+
+#[test]
+fn a_new_leader_closes_unused_connections_of_librdkafka_only_until_it_hears_from_the_open_transactions() {
+    let Some(mut broker) = Broker::unless_kafka(&[]) else { return };
+    let topic = broker.topic(1);
+    let (mut stuck, commit) = with_group_added(&broker, "librdkafka", &topic);
+    broker.restart();
+    let [mut java, mut used] = ["apache-kafka-java", "librdkafka"].map(|name| broker.connect().introduced(name));
+    used.ask(&m::MetadataRequest::default(), 9).expect("an answer");
+    assert!(broker.connect().introduced("librdkafka").is_closed());
+
+    let mut idle = broker.connect().introduced("librdkafka");
+    stuck.client = broker.connect().introduced("librdkafka");
+    assert_eq!(stuck.commit_offsets(&commit, 3), 0);
+    // Longer than the wait and the next check.
+    std::thread::sleep(Duration::from_millis(3_500));
+    for client in [&mut java, &mut used, &mut idle] {
+        assert!(client.ask(&m::ApiVersionsRequest::default(), 0).is_some());
+    }
+    assert_eq!(stuck.end(true, 3).error_code, 0);
+}

@@ -164,7 +164,8 @@ impl Api {
 
     /// Returns whether the client hangs until this connection is closed.
     pub(crate) fn is_client_stuck(&self) -> bool {
-        self.stuck_offsets.is_stuck(std::time::Instant::now())
+        let now = std::time::Instant::now();
+        self.stuck_offsets.is_stuck(now) || self.stuck_offsets.is_stuck_unused(&self.log, now)
     }
 
     /// Returns the limit of this connection's responses, for its socket to adjust.

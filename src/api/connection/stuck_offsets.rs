@@ -6,18 +6,27 @@
 //!
 //! The producer looks for the coordinator again when any of its connections changes state. The node therefore closes
 //! the connection of an AddOffsetsToTxn that no TxnOffsetCommit follows. The transaction stays open.
+//!
+//! If an earlier leader answered that request, the producer connects to the new one and sends nothing after the
+//! handshake. The leader cannot tell whose connection that is. So while a transaction of an earlier term has had no
+//! offsets and no EndTxn, it closes every unused connection of librdkafka. Other clients just connect again.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 
 use crate::leader::request::Caller;
+use crate::log::Log;
 use crate::types::ConnectionId;
 
 /// librdkafka ignores a change of state in the first second of its wait.
 const WAIT_MAX: Duration = Duration::from_secs(2);
+/// For how long a new leader closes unused connections. librdkafka waits up to 10 s before it connects.
+const NEW_LEADER_MS: u64 = 20_000;
 
 /// By producer id: the connection and the time of an AddOffsetsToTxn that no TxnOffsetCommit has followed.
 type Awaited = HashMap<i64, (ConnectionId, Instant)>;
@@ -27,6 +36,21 @@ type Awaited = HashMap<i64, (ConnectionId, Instant)>;
 pub(in crate::api) struct StuckOffsets {
     awaited: Arc<Mutex<Awaited>>,
     own: Arc<OnceLock<Watch>>,
+    unused: Arc<Unused>,
+}
+
+/// Whether a connection has had nothing but its handshake.
+#[derive(Debug, Default)]
+struct Unused {
+    /// When librdkafka sent ApiVersions, if this node was a new leader then, or could become one.
+    since: OnceLock<Instant>,
+    is_used: AtomicBool,
+}
+
+impl Unused {
+    fn since(&self) -> Option<Instant> {
+        self.since.get().copied().filter(|_| !self.is_used.load(Ordering::Relaxed))
+    }
 }
 
 /// The producer of a connection's latest AddOffsetsToTxn. A connection has at most one row in the table.
@@ -60,7 +84,33 @@ impl Drop for Watch {
 impl StuckOffsets {
     /// Returns a handle for a new connection.
     pub(in crate::api) fn for_connection(&self) -> Self {
-        Self { awaited: Arc::clone(&self.awaited), own: Arc::default() }
+        Self { awaited: Arc::clone(&self.awaited), own: Arc::default(), unused: Arc::default() }
+    }
+
+    /// Records a request of this connection, once this node has handled it.
+    pub(in crate::api) fn note_request(&self, log: &Log, caller: &Caller, key: ApiKey) {
+        match key {
+            ApiKey::ApiVersions if caller.is_librdkafka() => {
+                let may_matter = match log.serving() {
+                    Some(_) => log.is_new_leader(NEW_LEADER_MS),
+                    None => super::link::leader(&log.status()).is_none(),
+                };
+                if may_matter {
+                    self.unused.since.get_or_init(Instant::now);
+                }
+            }
+            // The producer may still add the partitions of its last records.
+            ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::AddPartitionsToTxn => {}
+            _ => self.unused.is_used.store(true, Ordering::Relaxed),
+        }
+    }
+
+    /// Returns whether this connection is to be closed, because it may belong to a producer that hangs since an earlier
+    /// term.
+    pub(in crate::api) fn is_stuck_unused(&self, log: &Log, now: Instant) -> bool {
+        self.unused.since().is_some_and(|since| now.saturating_duration_since(since) >= WAIT_MAX)
+            && log.is_new_leader(NEW_LEADER_MS)
+            && log.awaits_producers()
     }
 
     /// Records that an AddOffsetsToTxn of this connection has succeeded.
@@ -84,7 +134,7 @@ impl StuckOffsets {
 
     /// Returns whether this connection's producer can get stuck.
     pub(in crate::api) fn is_watched(&self) -> bool {
-        self.own.get().is_some()
+        self.own.get().is_some() || self.unused.since().is_some()
     }
 
     /// Returns whether this connection is to be closed.

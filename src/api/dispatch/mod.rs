@@ -79,6 +79,7 @@ impl Api {
             Some(reply) => reply,
             None => row.serve(Call { api: self, caller, version, body, trail: frame.trail })?,
         };
+        self.stuck_offsets.note_request(&self.log, caller, row.key);
         answer(row.key.response_header_version(version), reply)
     }
 }

@@ -1,7 +1,7 @@
 //! Extracts the keys of a batch for a deduplicated topic, and prepares a copy without the known duplicates.
 //!
 //! Decompression, hashing and recompression happen here, outside the leader's lock. The leader still makes its own
-//! check, and rebuilds the batch only if it finds other duplicates.
+//! check, and has the batch rewritten only if it finds other duplicates.
 
 use kafka_protocol::error::ResponseError as E;
 
@@ -43,7 +43,8 @@ pub(super) fn keys(
 }
 
 /// Rebuilds the batch without the records whose keys are already stored. If neither the first nor the last key is
-/// stored, the batch is not a replay, and the other keys are not looked up.
+/// stored, the batch is not a replay. The other keys are then looked up only if it is compressed, because all later
+/// entries wait while the leader has such a batch rewritten.
 fn prepared(
     call: &Call<'_>,
     to: TopicPartition,
@@ -54,7 +55,7 @@ fn prepared(
     let dropped: Vec<u32> = call.api.log.read(|machine| {
         let window = machine.dedupe().window(to, call.api.log.now().wall_ms, settings.dedupe_window_ms);
         let is_stored = |delta: usize| keys.keys.get(delta).is_some_and(|key| window.find(&key).is_some());
-        if !is_stored(0) && !is_stored(keys.keys.len() - 1) {
+        if batch.codec() == 0 && !is_stored(0) && !is_stored(keys.keys.len() - 1) {
             return keys.repeats.clone();
         }
         let mut repeats = keys.repeats.iter().peekable();

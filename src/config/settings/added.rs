@@ -56,6 +56,7 @@ pub(super) const TABLE: &[Row] = &[
     (REGISTRY_AUTHORIZATION, |s| Flag(&mut s.others.added.registry_authorization)),
     (REGISTRY_PROTECTED, |s| Flag(&mut s.others.added.registry_protected)),
     (TXN_IDS_MAX, |s| Long(&mut s.others.added.txn_ids_max, 10..=1 << 30)),
+    ("katomic.txn.restartable.auto", |s| Flag(&mut s.others.added.restartable_auto)),
     ("katomic.txn.restartable.id.prefixes", |s| Text(&mut s.others.added.restartable_id_prefixes, 0..=32_768)),
 ];
 
@@ -76,6 +77,7 @@ pub(crate) struct Added {
     pub registry_addr: String,
     pub registry_authorization: bool,
     pub registry_protected: bool,
+    pub restartable_auto: bool,
     pub restartable_id_prefixes: String,
     pub txn_ids_max: i64,
     pub txn_order: &'static str,
@@ -98,6 +100,7 @@ impl Default for Added {
             registry_addr: String::new(),
             registry_authorization: false,
             registry_protected: true,
+            restartable_auto: true,
             restartable_id_prefixes: String::new(),
             txn_ids_max: 1_000_000,
             txn_order: TXN_ORDERS[0],

@@ -3,20 +3,23 @@
 //! Keys are checked against both the applied state and the entries in flight. Keys in flight count regardless of the
 //! topic's deduplication window.
 //!
-//! A batch without duplicates is proposed unchanged, and one with some is rewritten without them. A batch of only
+//! A batch without duplicates is proposed unchanged, and one with some is [rewritten](super::cuts). A batch of only
 //! duplicates is acknowledged at once if its originals are applied and its producer is not idempotent. Otherwise its
 //! header alone is proposed. That entry follows the originals in the log, and is refused if they were not applied.
 
 use std::collections::BTreeMap;
 
-use crate::config::limits::DEDUPE_UNPACKED_BYTES_MAX;
+use super::cuts::{awaits_cut, cut_work};
 use crate::leader::{EventContext, LeaderStats, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Batch, ProduceOutcome};
 use crate::state::dedupe::{FETCHED, Window};
 use crate::state::topics::Topic;
-use crate::types::keys::{CutBatch, KeySet, without};
+use crate::types::keys::{CutBatch, KeySet};
 use crate::types::{BatchKeys, Key, Offset, RecordBatch, SentKeys, TopicPartition};
+
+/// The most [work](cut_work) for which a commit makes all later entries wait: about 25 ms.
+const COMMIT_CUT_WORK_MAX: usize = 2 << 20;
 
 /// Keys of one partition in flight.
 #[derive(Debug, Default)]
@@ -83,9 +86,9 @@ fn deduplicated_topic(machine: &Machine, at: TopicPartition) -> Option<&Topic> {
     topic.settings.dedupe_header.is_some().then_some(&**topic)
 }
 
-/// Returns the batch without the `dropped` records. Returns it unchanged if it cannot be rewritten, which the code that
-/// extracted its keys has ruled out.
-fn cut(
+/// Marks the `dropped` records of a batch. It [awaits its cut](super::cuts), unless `prepared` is the batch without
+/// them, or nothing remains of it.
+fn dropping(
     to: TopicPartition,
     sent: &RecordBatch,
     keys: &BatchKeys,
@@ -96,11 +99,10 @@ fn cut(
     if dropped.is_empty() {
         return Batch::new(to, sent).with_keys(whole);
     }
-    let Some(rest) = prepared.or_else(|| without(sent, &dropped, DEDUPE_UNPACKED_BYTES_MAX).ok()) else {
-        return Batch::new(to, sent).with_keys(whole);
-    };
+    let header = || (dropped.len() == keys.keys.len()).then(|| sent.header_as_sent(sent.crc(), sent.max_timestamp()));
+    let rest = prepared.or_else(header);
     let cut = CutBatch { dropped, sent_crc: sent.crc(), sent_max_timestamp: sent.max_timestamp() };
-    Batch::new(to, &rest).with_keys(BatchKeys { cut: Some(cut), ..whole })
+    Batch::new(to, rest.as_ref().unwrap_or(sent)).with_keys(BatchKeys { cut: Some(cut), ..whole })
 }
 
 /// Removes duplicates from the batches of one transaction and returns their number. `own` holds its keys so far.
@@ -124,7 +126,7 @@ fn deduplicate_batches(
             }
         }
         count += dropped.len() as u64;
-        *batch = cut(batch.to, &batch.view(), &keys, dropped, None);
+        *batch = dropping(batch.to, &batch.view(), &keys, dropped, None);
     }
     count
 }
@@ -169,7 +171,7 @@ impl Dedupe {
             });
         }
         let prepared = keys.prepared.filter(|(without, _)| *without == dropped).map(|(_, rest)| rest);
-        Deduplicated::Propose(cut(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
+        Deduplicated::Propose(dropping(to, sent, &BatchKeys::whole(keys.keys), dropped, prepared))
     }
 
     /// Records the keys of a proposed entry as in flight.
@@ -239,6 +241,16 @@ impl Dedupe {
             stored.push((*at, keys.iter().copied().collect()));
         }
         stored
+    }
+
+    /// Returns whether it would take long to cut the duplicates from the batches of an in-memory transaction.
+    pub fn takes_long<'a>(&self, cx: &EventContext<'_>, batches: impl Iterator<Item = &'a Batch>) -> bool {
+        let mut keyed: Vec<Batch> = batches.filter(|batch| batch.keys.is_some()).cloned().collect();
+        if keyed.iter().map(cut_work).sum::<usize>() <= COMMIT_CUT_WORK_MAX {
+            return false;
+        }
+        deduplicate_batches(cx, &self.in_flight, &mut keyed, &mut BTreeMap::new());
+        keyed.iter().filter(|batch| awaits_cut(batch)).map(cut_work).sum::<usize>() > COMMIT_CUT_WORK_MAX
     }
 
     /// Removes duplicates from batches that were acknowledged from memory, and returns the remaining keys.

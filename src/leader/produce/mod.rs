@@ -4,6 +4,7 @@
 //! are removed (`dedupe`), so a producer's sequence advances even if records are dropped.
 
 pub(super) mod atomic;
+pub(super) mod cuts;
 pub(super) mod dedupe;
 pub(super) mod sequences;
 

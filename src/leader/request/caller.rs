@@ -56,10 +56,9 @@ impl Caller {
         self.library() == Library::Librdkafka
     }
 
-    /// Returns whether the client can only repeat a commit whose result it does not know. Other clients, and librdkafka
-    /// before version 2, let the application send an abort instead.
-    pub(in crate::leader) fn repeats_unconfirmed_commits(&self) -> bool {
-        self.library() == Library::Java || self.is_librdkafka() && !self.software.ends_with(BEFORE_2)
+    /// Returns whether the client is librdkafka from version 2 on, or one of its wrappers.
+    pub(in crate::leader) fn is_librdkafka_2(&self) -> bool {
+        self.is_librdkafka() && !self.software.ends_with(BEFORE_2)
     }
 }
 
@@ -99,9 +98,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_java_and_librdkafka_2_are_known_to_repeat_an_unconfirmed_commit() {
+    fn only_librdkafka_from_version_2_on_counts_as_librdkafka_2() {
         let cases = [
-            ("apache-kafka-java", "2.8.2", true),
+            ("apache-kafka-java", "2.8.2", false),
             ("librdkafka", "2.12.1", true),
             ("confluent-kafka-python", "2.16.1-rdkafka-2.16.1", true),
             ("confluent-kafka-javascript", "1.2.0-librdkafka-2.8.0", true),
@@ -113,10 +112,10 @@ mod tests {
             ("librdkafka-before-2", "2", false),
             ("sarama", "2.0.0", false),
         ];
-        for (name, version, repeats) in cases {
+        for (name, version, is_librdkafka_2) in cases {
             let mut caller = Caller::this_node();
             caller.set_software(name, version);
-            assert_eq!(caller.repeats_unconfirmed_commits(), repeats, "{name} {version}");
+            assert_eq!(caller.is_librdkafka_2(), is_librdkafka_2, "{name} {version}");
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Each of `scripts/<topic>/*.txt` covers one rule or one ordering of events. [`player`] documents their commands.
 
 mod ageing;
+mod cuts;
 mod duplicates;
 pub(super) mod player;
 mod properties;

@@ -41,11 +41,13 @@ pub(crate) enum AbortCause {
     RestartableFenced,
     /// An operator asked for it, to try the application.
     Rehearsal,
+    /// A new leader found it in the standby, but the disks had no space for it.
+    DiskFull,
 }
 
 impl AbortCause {
     /// Every cause, in the order of their discriminants.
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::LeaderLost,
         Self::Inherited,
         Self::TimedOut,
@@ -60,6 +62,7 @@ impl AbortCause {
         Self::Denied,
         Self::RestartableFenced,
         Self::Rehearsal,
+        Self::DiskFull,
     ];
 
     /// Returns its name in logs and metrics.
@@ -79,6 +82,7 @@ impl AbortCause {
             Self::Denied => "access_denied",
             Self::RestartableFenced => "restartable_id_fenced",
             Self::Rehearsal => "rehearsal",
+            Self::DiskFull => "disk_full",
         }
     }
 
@@ -98,9 +102,10 @@ impl AbortCause {
             Self::Denied => "allow the producer to write to every topic of its transaction",
             Self::RestartableFenced => {
                 "the producer is fenced: make a new one and resume at the committed offsets, because its last commit \
-                 may have succeeded; or take its id out of katomic.txn.restartable.id.prefixes"
+                 may have succeeded; if it cannot, list its id in katomic.txn.logged.id.prefixes"
             }
             Self::Rehearsal => "run the transaction again; `katomic txn abort --next-commit` asked for this abort",
+            Self::DiskFull => "free disk space, and run the transaction again",
             Self::TooWide => "write to fewer partitions in one transaction",
             Self::MemberExpelled => "raise the consumer's session.timeout.ms or max.poll.interval.ms",
             Self::OffsetsRead => "set isolation.level=read_committed on the group's consumers",

@@ -2,8 +2,9 @@
 //! accepts a transaction's writes without them.
 //!
 //! A crash can then lose a transaction that has nothing but Add requests. Its abort reaches a leader whose last EndTxn
-//! may be a commit. That abort must succeed, but one that follows an unconfirmed commit must not, and the broker cannot
-//! tell the two apart. So the first Add request is answered early only for clients that never send the second kind.
+//! may be a commit. It looks like the abort that clients send after a commit whose response they missed, so it gets the
+//! fatal INVALID_TXN_STATE. Only librdkafka 2 trades that rare error for a round of replication. The first Add request
+//! of any other client waits until the log or the standby shows its transaction as open.
 
 use std::sync::Arc;
 
@@ -14,16 +15,6 @@ use super::{Transactions, validate_producer};
 use crate::leader::EventContext;
 use crate::leader::request::{Caller, Response, Token};
 use crate::state::command::FeatureLevel;
-use crate::state::transactions::{TransactionalId, TxnResult};
-
-/// Returns whether an abort that finds no open transaction ends one that an earlier leader opened and never logged.
-pub(super) fn aborts_unlogged(cx: &EventContext<'_>, state: &TransactionalId, caller: &Caller) -> bool {
-    let last = state.last_end.filter(|last| last.epoch == state.producer.epoch);
-    last.is_some_and(|last| last.result == TxnResult::Commit)
-        && state.clean_term < cx.term
-        && cx.machine.feature_level() >= FeatureLevel::RESTARTS
-        && caller.repeats_unconfirmed_commits()
-}
 
 impl StageHandler<'_> {
     /// Acknowledges an Add request. A logged stage writes what was added with its next step.
@@ -38,7 +29,7 @@ impl StageHandler<'_> {
             let is_open_in_log = stage.place.steps().is_some_and(|steps| steps.named().is_some());
             stage.is_live()
                 && cx.machine.feature_level() >= FeatureLevel::RESTARTS
-                && (is_open_in_log || caller.repeats_unconfirmed_commits())
+                && (is_open_in_log || caller.is_librdkafka_2())
         };
         match self.transactions.stage_mut(id).filter(|stage| is_early(stage)) {
             Some(stage) => {

@@ -10,7 +10,6 @@
 use std::sync::Arc;
 
 use super::aborts::AbortCause;
-use super::adds::aborts_unlogged;
 use super::connections::Class;
 use super::queue::TransactionHandler;
 use super::stage::Stage;
@@ -65,7 +64,7 @@ impl TransactionHandler<'_> {
         if is_rehearsal && self.rehearse_abort(cx, id, (caller, token), request) {
             return;
         }
-        let verdict = self.decide_end(cx, id, state, caller, request);
+        let verdict = self.decide_end(cx, id, state, request);
         self.transactions.entry(id).handled = Some(request.producer);
         match verdict {
             EndTxnDecision::Propose => self.propose_end(cx, id, state, (caller, token), request),
@@ -79,7 +78,6 @@ impl TransactionHandler<'_> {
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
         state: &TransactionalId,
-        caller: &Caller,
         request: &EndTxn,
     ) -> EndTxnDecision {
         let stage = self.transactions.by_id.get(id).and_then(|transaction| transaction.stage.as_deref());
@@ -110,10 +108,8 @@ impl TransactionHandler<'_> {
                 EndTxnDecision::Propose
             };
         }
-        if !request.commit && aborts_unlogged(cx, state, caller) {
-            return EndTxnDecision::Propose;
-        }
-        // TV1 without a transaction: the retry of the last EndTxn of this epoch, or of one that never began.
+        // TV1 without a transaction: the retry of the last EndTxn of this epoch, or of one that never began. An abort
+        // after a commit must fail, because clients also abort a commit whose response they have missed.
         let last = state.last_end.filter(|last| last.epoch == request.producer.epoch).map(|last| last.result);
         let same = last.map_or(!request.commit, |last| last == result_of(request.commit));
         if same { EndTxnDecision::Done } else { EndTxnDecision::Refused(Refusal::InvalidTxnState) }
@@ -129,11 +125,11 @@ impl TransactionHandler<'_> {
     ) {
         let bump = request.version >= END_TXN_TV2;
         let is_busy = self.stage_handler().note_end(cx, id, caller, request.commit);
-        let is_restartable = !bump && self.transactions.is_restartable(cx.machine, id, caller);
+        let is_restartable = is_busy && !bump && self.transactions.is_restartable(cx.machine, id, caller);
         let transaction = self.transactions.entry(id);
         let stage = transaction.stage.as_deref();
         // An in-memory TV2 transaction has its grant already, and keeps it. A TV1 grant ends with each transaction.
-        let grants = is_busy && (is_restartable || bump && stage.is_some_and(|stage| !stage.place.is_memory()));
+        let grants = is_restartable || is_busy && bump && stage.is_some_and(|stage| !stage.place.is_memory());
         let mut held = Vec::new();
         let mut command = match stage.filter(|_| request.commit) {
             Some(stage) => {
@@ -148,7 +144,7 @@ impl TransactionHandler<'_> {
                 skipped: stage.filter(|_| !bump).map(Stage::skipped).unwrap_or_default(),
                 skips_unknown: !bump
                     && (state.open_begin.is_some_and(|begin| begin.term != cx.term)
-                        || stage.map_or_else(|| aborts_unlogged(cx, state, caller), |stage| stage.skips_unknown)),
+                        || stage.is_some_and(|stage| stage.skips_unknown)),
             }),
         };
         self.transactions.stop_clock(id);

@@ -33,6 +33,8 @@ const SWEEP_MS: u64 = 500;
 const THRESHOLD_MS: u64 = 100;
 /// The upper limit of that threshold, which grows with commit latency.
 const THRESHOLD_MS_MAX: u64 = 2_000;
+/// A transaction of this age is slow, even if its client keeps sending or only waits for the log.
+const AGE_MS_MAX: u64 = 1_000;
 /// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
 const TIMEOUT_MS_MAX: i32 = 60_000;
 /// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
@@ -56,6 +58,10 @@ pub(crate) struct StagingStats {
     pub logged_reasons: [u64; LoggedReason::NAMES.len()],
     /// Transactions moved from memory to the log.
     pub moves: u64,
+    /// Transactions that were moved from an earlier leader's standby to the log.
+    pub recovered: u64,
+    /// Transactions of such a standby that were aborted, because the disks were full.
+    pub unrecovered: u64,
     /// Duplicates that logged transactions stored, because the original was committed after their step.
     pub stored_duplicates: u64,
     /// Gauge: bytes of open logged transactions.
@@ -140,6 +146,11 @@ impl Placement {
     /// further.
     pub fn threshold_ms(&self) -> u64 {
         (THRESHOLD_MS + self.latency_x8_ms).min(THRESHOLD_MS_MAX)
+    }
+
+    /// Returns the age at which a transaction leaves memory.
+    pub fn age_ms_max(&self) -> u64 {
+        AGE_MS_MAX.max(self.threshold_ms())
     }
 }
 
@@ -282,10 +293,16 @@ impl Transactions {
     }
 
     /// Returns whether the id's open transaction counts as short if it commits now.
+    ///
+    /// Waiting for steps does not count. librdkafka waits a round for every five partitions, so a producer that writes
+    /// to many would never become busy, and each partition would take an entry.
     fn is_short(&self, cx: &EventContext<'_>, id: &str) -> bool {
+        let Some(stage) = self.live(id) else { return false };
+        let age_ms = cx.now.mono_ms.saturating_sub(stage.opened_ms);
         // A transaction in send order is always logged, so memory would only cost the next one a move.
         cx.machine.open().get(id).is_none()
-            && self.live(id).is_some_and(|stage| cx.now.mono_ms < stage.opened_ms + self.placement.threshold_ms())
+            && age_ms < stage.waited_ms + self.placement.threshold_ms()
+            && age_ms < self.placement.age_ms_max()
     }
 
     /// Returns why this producer's transactions are logged however it behaves.

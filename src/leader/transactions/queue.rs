@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::handover::HandoverState;
-use super::stage::steps::Steps;
-use super::stage::{Begin, Stage};
+use super::stage::{Begin, Place, Stage};
 use super::stages::StageHandler;
 use super::{Queued, Transactions};
 use crate::config::limits;
@@ -37,6 +36,11 @@ impl TransactionHandler<'_> {
     /// Runs a request of a transactional producer, or queues it.
     pub fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         let Some(id) = request.transactional_id().cloned() else { unreachable!("dispatched as transactional") };
+        if self.transactions.awaits_producers()
+            && !matches!(request, Request::Produce(_) | Request::AddPartitionsToTxn(_))
+        {
+            self.transactions.unheard.remove(&id);
+        }
         if self.transactions.handover == HandoverState::HandedOver {
             return cx.reply(token, Response::Refused(Refusal::NotLeader));
         }
@@ -82,7 +86,7 @@ impl TransactionHandler<'_> {
     }
 
     fn run(&mut self, cx: &mut EventContext<'_>, id: &Arc<str>, caller: &Caller, token: Token, request: Request) {
-        if self.stage_handler().fence_restartable(cx, id, token, &request) {
+        if self.stage_handler().fence_restartable(cx, id, (caller, token), &request) {
             return;
         }
         match request {
@@ -94,7 +98,9 @@ impl TransactionHandler<'_> {
             Request::AddPartitionsToTxn(add) => self.add_partitions(cx, id, caller, token, add),
             Request::AddOffsetsToTxn(add) => self.add_offsets(cx, id, caller, token, &add),
             Request::TxnOffsetCommit(commit) => self.stage_offsets(cx, id, caller, token, commit),
-            Request::EndTxn(end) if end.commit && self.stage_handler().log_opening(cx, id) => {
+            Request::EndTxn(end)
+                if end.commit && (self.stage_handler().log_opening(cx, id) || self.move_if_cuts_are_long(cx, id)) =>
+            {
                 let request = Request::EndTxn(end);
                 self.transactions.entry(id).queue.push_front(Queued { caller: caller.clone(), token, request });
             }
@@ -158,8 +164,12 @@ impl Transactions {
         transaction.pending_end.is_some()
             || match request {
                 Request::EndTxn(_) | Request::InitProducerId(_) => {
-                    let is_writing =
-                        |stage: &Stage| !stage.acks.is_empty() || stage.place.steps().is_some_and(Steps::is_writing);
+                    let is_writing = |stage: &Stage| match &stage.place {
+                        Place::Memory => !stage.acks.is_empty(),
+                        // A recovered stage may still wait for its turn to write its first step.
+                        Place::Moving(steps) => steps.is_writing() || stage.is_live(),
+                        Place::Logged(steps) => steps.is_writing(),
+                    };
                     is_beginning || stage.is_some_and(is_writing)
                 }
                 // The move must know whether there is a begin marker.

@@ -18,6 +18,7 @@ use super::stages::StageHandler;
 use super::{Transaction, Transactions};
 use crate::config::limits;
 use crate::leader::groups::offsets::Fetches;
+use crate::leader::produce::cuts::needs_cuts;
 use crate::leader::produce::dedupe::deduplicate_step;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::{Response, Token};
@@ -25,8 +26,8 @@ use crate::leader::{EventContext, Ticket};
 use crate::state::command::{AppendStep, Command, FeatureLevel, GroupOffsets, Outcome, StampedStep, TxnStep};
 use crate::types::{LogIndex, Refusal};
 
-/// The pause before a refused step of a move is proposed again.
-const REPEAT_AFTER_MS: u64 = 20;
+/// The pause before a step of a move is proposed again, or tried again when too many proposals are in flight.
+pub(super) const REPEAT_AFTER_MS: u64 = 20;
 
 /// What must follow the result of a step.
 #[must_use]
@@ -112,8 +113,9 @@ impl StageHandler<'_> {
     /// Resumes the logged transactions when a term starts, each with its full timeout.
     pub fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
         let machine = cx.machine;
-        for (id, _) in machine.transactions().replicated_stages() {
+        for (id, stage) in machine.transactions().replicated_stages() {
             self.recover(cx, &id.into());
+            self.transactions.unheard.extend((!stage.doomed).then(|| id.into()));
         }
     }
 
@@ -142,8 +144,10 @@ impl StageHandler<'_> {
         token: Token,
         response: Response,
     ) {
-        let Some(steps) = self.transactions.stage_mut(id).and_then(|stage| stage.place.steps_mut()) else { return };
+        let Some(stage) = self.transactions.stage_mut(id) else { return };
+        let Some(steps) = stage.place.steps_mut() else { return };
         steps.arrive(Arrival::Ack(token, response));
+        stage.note_wait(cx.now.mono_ms);
         self.write_step(cx, id);
     }
 
@@ -171,17 +175,16 @@ impl StageHandler<'_> {
         while let Some(steps) = stage.place.steps_mut().filter(|steps| steps.is_due(may_overlap)) {
             let (stamped, waiters) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
             let Some(mut stamped) = stamped else {
-                return steps
-                    .after_last(waiters.acks)
-                    .into_iter()
-                    .for_each(|(token, response)| cx.reply(token, response));
+                steps.after_last(waiters.acks).into_iter().for_each(|(token, response)| cx.reply(token, response));
+                return stage.note_wait(cx.now.mono_ms);
             };
             self.stats.duplicates += deduplicate_step(cx, &mut stamped.step.batches, &mut stage.logged_keys);
             steps.note_proposed(&stamped.step.batches);
             let command = step_command(level, stamped, waiters.parts.len());
             steps.repeatable = stage.streamed.is_some().then(|| Box::new(command.clone()));
+            let needs_cuts = needs_cuts(&command);
             let ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
-            steps.note_in_flight(ticket, waiters);
+            steps.note_in_flight(ticket, waiters, needs_cuts);
         }
     }
 
@@ -208,6 +211,7 @@ impl StageHandler<'_> {
         steps.note_applied(index);
         let (lost, abort_is_logged) = (steps.lost, !live && !steps.owes_abort());
         stage.place.finish_move();
+        stage.note_wait(cx.now.mono_ms);
         if stage.streamed.is_some() && stage.place.is_logged() {
             self.transactions.drop_from_standby(id);
         }

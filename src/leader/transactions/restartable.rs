@@ -1,9 +1,16 @@
 //! Restartable transactional ids: TV1 transactions in memory without a begin marker (`docs/transactions.md`).
 //!
-//! Each commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
+//! A commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
 //! from the commit of a lost transaction. So a TV1 grant of an earlier term fences its epoch, and the application
 //! makes a new producer. The grant alone decides that, whatever the new leader's settings are. A leader that recovers
-//! the standby removes the grant before it serves, and so fences no producer.
+//! the standby settles the grant, and so fences no producer.
+//!
+//! Only the committed offsets tell a fenced application whether its last commit succeeded. So an id that the operator
+//! has not listed is restartable only after a commit with offsets.
+//!
+//! librdkafka 2 adds nothing to a transaction once it has sent the commit. Such a request therefore shows a later
+//! transaction, which gets the abortable error. That is not logged, because the grant must stay: without it, the next
+//! leader could commit the rest of the transaction.
 
 use std::sync::Arc;
 
@@ -18,26 +25,34 @@ use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::types::Refusal;
 
+/// The default client id of WaterDrop and Karafka, which never replace a fenced producer.
+const WATERDROP: &str = "waterdrop";
+
 impl StageHandler<'_> {
-    /// Refuses a request if an earlier leader gave its id a TV1 grant. Returns whether it did. Only the InitProducerId
-    /// of a new producer passes.
+    /// Refuses a request if an earlier leader gave its id a TV1 grant, and no later transaction is known. Returns
+    /// whether it did. An abort is refused too, because librdkafka also aborts a commit whose response it has missed.
     pub(super) fn fence_restartable(
         &mut self,
         cx: &mut EventContext<'_>,
         id: &Arc<str>,
-        token: Token,
+        (caller, token): (&Caller, Token),
         request: &Request,
     ) -> bool {
-        if cx.machine.transactions().tv1_grant(id).is_none_or(|term| term >= cx.term) {
+        if cx.machine.transactions().tv1_grant(id).is_none_or(|term| term >= cx.term) || self.transactions.has_stage(id)
+        {
             return false;
         }
+        // After other fatal errors, WaterDrop and Spring repeat the transaction.
         let fenced = Response::Refused(Refusal::ProducerFenced);
         match request {
             Request::InitProducerId(init) if init.given.is_none() => return false,
+            Request::InitProducerId(_) => cx.reply(token, fenced),
+            Request::EndTxn(_) => cx.reply_confirmed(token, fenced),
+            // Unless the request is invalid or repeats a committed batch, it opens an aborted stage.
+            _ if caller.is_librdkafka_2() => return false,
             Request::Produce(produce) => {
                 cx.reply(token, Response::Produced(vec![Err(Refusal::InvalidProducerEpoch); produce.batches.len()]));
             }
-            Request::EndTxn(_) => cx.reply_confirmed(token, fenced),
             _ => cx.reply(token, fenced),
         }
         self.stats.fenced += 1;
@@ -49,12 +64,21 @@ impl StageHandler<'_> {
 }
 
 impl Transactions {
-    /// Returns whether the TV1 commits of this id and client carry a grant while the producer is busy.
+    /// Returns whether the TV1 commit of the id's open transaction carries a grant, if the producer is busy.
     pub(super) fn is_restartable(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
+        let is_listed = || {
+            self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
+                && matches!(caller.library(), Library::Librdkafka | Library::Java)
+        };
+        // Java is left out: after PRODUCER_FENCED, Spring's listener drops the rest of its poll, and does not seek.
+        let is_worker = || {
+            self.staging.is_restartable_auto
+                && self.live(id).is_some_and(|stage| !stage.offsets.is_empty())
+                && caller.is_librdkafka_2()
+                && *caller.client_id != *WATERDROP
+        };
         // A leader without this level would not fence.
-        machine.feature_level() >= FeatureLevel::ATOMIC
-            && self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
-            && matches!(caller.library(), Library::Librdkafka | Library::Java)
+        machine.feature_level() >= FeatureLevel::ATOMIC && (is_listed() || is_worker())
     }
 
     /// Returns whether an in-memory TV1 transaction of this id needs no begin marker.

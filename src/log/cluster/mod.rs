@@ -3,6 +3,7 @@
 pub mod address_change;
 pub mod bootstrap;
 pub(super) mod commit_samples;
+mod departure;
 pub(super) mod elections;
 pub(super) mod features;
 mod handover;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::membership::{Change, Membership};
-use super::{commit_samples, probe};
+use super::{commit_samples, departure, probe};
 use crate::log::peers::Peers;
 use crate::log::peers::message::{Answer, PeerRequest};
 use crate::log::peers::server::ClusterHandler;
@@ -22,6 +22,9 @@ impl ClusterHandler for Membership {
                 PeerRequest::Join(node) => (Answer::Changed(self.join(&node, &attached).await), None),
                 PeerRequest::Security => (super::users::answer(&self.transfer.sequencer, &attached).await, None),
                 _ => {
+                    if let Some(answer) = departure::answer(&self.transfer.sequencer, &attached) {
+                        return (Answer::Noted, Some(answer));
+                    }
                     if let Some(samples) = commit_samples::answer(self.transfer.sequencer.commit_history(), &attached) {
                         return (Answer::Noted, Some(samples));
                     }

@@ -84,8 +84,15 @@ impl Log {
         running.await.unwrap_or(Err(TransferError::NotElected))
     }
 
-    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it.
+    /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it. A
+    /// follower waits until the leader's transactions no longer depend on it.
     pub async fn step_aside(&self) {
+        self.node.sequencer.leave_standby();
+        if let (None, Some(runtime)) = (self.serving(), &self.node.runtime.0) {
+            let membership = self.node.membership.clone();
+            // This fails only if the runtime has stopped. The node may have been elected meanwhile.
+            let _ = runtime.spawn(async move { membership.await_release().await }).await;
+        }
         if self.serving().is_none() {
             return;
         }
@@ -101,6 +108,16 @@ impl Log {
         {
             sequencer.end_transfer();
         }
+    }
+
+    /// Returns whether this node serves a term that began in the last `within_ms`.
+    pub(crate) fn is_new_leader(&self, within_ms: u64) -> bool {
+        self.node.sequencer.is_new_leader(within_ms)
+    }
+
+    /// Returns whether the producer of a transaction from an earlier term has sent this leader at most its records.
+    pub(crate) fn awaits_producers(&self) -> bool {
+        self.node.sequencer.awaits_producers()
     }
 
     /// Returns the node in maintenance, if any.

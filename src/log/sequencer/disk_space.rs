@@ -119,6 +119,11 @@ impl Sequencer {
             && !(self.ends_stored_transaction(request) && segments.has_room_to_end_stage())
     }
 
+    /// Returns whether this node's disk takes the records of a collected standby.
+    pub(in crate::log) fn has_own_space_for(&self, record_bytes: u64) -> bool {
+        fits_into(self.replica.segments().room_bytes(), record_bytes)
+    }
+
     fn majority_lacks(&self, requested: u64, set_aside: u64) -> bool {
         let budget = &self.in_flight.space;
         let room = budget.room_bytes.load(Ordering::Relaxed);
@@ -139,6 +144,11 @@ impl Sequencer {
         let machine = self.replica.read();
         transactional_id.is_some_and(|id| machine.has_spilled_stage(id) || machine.open().get(id).is_some())
     }
+}
+
+/// Returns whether acknowledged records, which go to the log and the segments, fit into a disk's room.
+pub(in crate::log) fn fits_into(room_bytes: u64, record_bytes: u64) -> bool {
+    room_bytes.saturating_add(OVERSHOOT_BYTES) >= 2 * record_bytes
 }
 
 /// Returns whether a request writes a small entry that consumers need in order to keep reading on a full disk.

@@ -39,6 +39,7 @@ use timed_mutex::TimedMutex;
 pub(super) mod aborts;
 mod admission;
 mod cluster_settings;
+mod cuts;
 mod deadlines;
 mod disk_space;
 mod dropped;
@@ -63,6 +64,7 @@ use admission::Admission;
 pub(crate) use admission::WriterLoad;
 use deadlines::Deadlines;
 pub(crate) use disk_space::DiskStatus;
+pub(super) use disk_space::fits_into;
 use replies::{HeldResponse, Waiting};
 pub(crate) use standby::StandbyStatus;
 
@@ -109,6 +111,7 @@ pub struct Sequencer {
     refused_bytes: AtomicU64,
     /// A copy of [`Admission::read_ahead_bytes`], which connections read without the mutex.
     read_ahead_bytes: AtomicU64,
+    cutters: cuts::Cutters,
     pub(super) commit_times: Mutex<CommitTimes>,
     pub(super) longest_event: LongestStep,
     pub(super) standbys: Standbys,
@@ -164,11 +167,12 @@ impl Sequencer {
     /// Creates a sequencer. It serves no request until Raft runs and this node is the leader.
     pub fn new(
         replica: Arc<Replica>,
-        leader: Leader,
+        mut leader: Leader,
         lease: Arc<Lease>,
         meters: Arc<LogMetrics>,
         proposal_timeout: Duration,
     ) -> Arc<Self> {
+        leader.staging_handler().leave_cuts();
         let state = State {
             leader,
             leading: None,
@@ -219,6 +223,7 @@ impl Sequencer {
             feature_check: Notify::new(),
             refused_bytes: AtomicU64::new(0),
             read_ahead_bytes: AtomicU64::new(u64::MAX),
+            cutters: cuts::Cutters::default(),
             commit_times: Mutex::default(),
             longest_event: LongestStep::default(),
         })
@@ -350,6 +355,9 @@ impl Sequencer {
         self.publish_serving(state);
         let newest = ConnectionId(self.newest.load(Ordering::Relaxed));
         let mut actions = state.leader.start_term(machine, leading, now, newest);
+        if let Some(collected) = state.take_collected() {
+            actions.extend(state.leader.staging_handler().adopt(machine, now, collected));
+        }
         let cover = self.cover(state, machine.feature_level(), leading);
         actions.extend(state.leader.staging_handler().follow_cover(machine, now, cover));
         self.execute(state, machine, now, actions);
@@ -357,6 +365,7 @@ impl Sequencer {
 
     fn end_term(self: &Arc<Self>, state: &mut State) {
         self.send_group(state);
+        state.group.proposals.clear();
         let Some(term) = state.term.take() else { return };
         tracing::info!(term = term.0, "this node no longer leads");
         self.publish_serving(state);

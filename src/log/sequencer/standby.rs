@@ -33,7 +33,7 @@ pub(crate) struct StandbyStatus {
     pub bytes: usize,
     /// Open transactions that this process has recovered from an earlier leader's standby.
     pub recovered: u64,
-    /// Transactional ids whose transaction it could not recover, because too few voters had that standby.
+    /// Ids whose transaction it could not recover: too few voters had that standby, or the disks were full.
     pub lost: u64,
 }
 
@@ -76,6 +76,7 @@ impl Sequencer {
         let recovered = self.replica.read().transactions().recovered_term();
         recovered.into_iter().for_each(|term| self.standbys.free_before(term));
         let term = state.term.filter(|_| !state.stopping)?;
+        state.report_recovery(recovered);
         let cover = self.cover(state, self.feature_level(), term);
         self.event(state, |leader, machine, now| leader.staging_handler().follow_cover(machine, now, cover));
         self.log_exposure(state, term);
@@ -83,7 +84,7 @@ impl Sequencer {
     }
 
     pub(super) fn cover(&self, state: &State, level: FeatureLevel, term: Term) -> Cover {
-        if level < FeatureLevel::STANDBY || state.streaming.voters_change {
+        if level < FeatureLevel::STANDBY || state.streaming.voters_change || self.standbys.is_leaving() {
             return Cover::Impossible;
         }
         self.standbys.holders(term).1
@@ -120,14 +121,29 @@ impl Sequencer {
         self.standbys.stirred.notify_one();
     }
 
+    /// Makes this node hold no standby from now on, and keep no transaction in memory if it leads, because it stops.
+    pub(in crate::log) fn leave_standby(self: &Arc<Self>) {
+        self.standbys.leave();
+        self.review_standby();
+    }
+
+    /// Stops counting a voter that has left the standby. Returns whether this node leads, and must still log
+    /// transactions that it could lose without that voter.
+    pub(in crate::log) fn release_holder(self: &Arc<Self>, node: u64) -> bool {
+        self.standbys.drop_holder(node);
+        self.review_standby();
+        self.standby_status().exposure == Some(Exposure::Draining)
+    }
+
     pub(in crate::log) fn standby_status(&self) -> StandbyStatus {
         let state = &mut *self.state.lock();
+        let stats = state.leader.staging_stats();
         StandbyStatus {
             exposure: state.term.map(|_| state.leader.staging_handler().exposure()),
             holders: state.term.map(|term| self.standbys.holders(term).0).unwrap_or_default(),
             bytes: self.standbys.bytes(),
-            recovered: state.recovery.recovered,
-            lost: state.recovery.lost,
+            recovered: stats.recovered,
+            lost: state.recovery.lost + stats.unrecovered,
         }
     }
 
@@ -155,6 +171,6 @@ pub(super) fn describe_metrics() {
     );
     describe_counter!(
         "katomic_txn_lost_total",
-        "Producers whose transaction this node, as a new leader, could not recover, because too few voters had it"
+        "Producers whose transaction this node, as a new leader, could not recover: too few voters had it, or the disks were full"
     );
 }

@@ -60,6 +60,8 @@ struct State {
     voters: Vec<BTreeSet<u64>>,
     /// The last number that was reported as held by a majority.
     reported: u64,
+    /// This node stops.
+    is_leaving: bool,
 }
 
 impl State {
@@ -130,6 +132,16 @@ impl Standbys {
         let mut state = self.state.lock();
         state.sealed = state.sealed.max(term);
         state.own.as_ref().filter(|own| own.term == term).map(Standby::copy)
+    }
+
+    /// Notes that this node stops, so that it acknowledges no further message. It still answers collections.
+    pub fn leave(&self) {
+        self.state.lock().is_leaving = true;
+    }
+
+    /// Returns whether [`Standbys::leave`] was called.
+    pub fn is_leaving(&self) -> bool {
+        self.state.lock().is_leaving
     }
 
     // === On a follower ===
@@ -235,6 +247,11 @@ impl Standbys {
             state.feeds.remove(&of.node);
         }
         self.stirred.notify_one();
+    }
+
+    /// Ends a node's subscription, whichever connection has it.
+    pub fn drop_holder(&self, node: u64) {
+        self.state.lock().feeds.remove(&node);
     }
 
     /// Takes the queued messages as the body of a frame. Returns None if the subscription has ended.

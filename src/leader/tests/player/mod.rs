@@ -58,6 +58,7 @@
 //! staging auto|memory|replicated      the staging mode from each node's next term on
 //! prefix P                transactional ids with this prefix are always logged
 //! restartable [P]         transactional ids with this prefix are restartable; without it, none is
+//! restartable_auto on|off     `katomic.txn.restartable.auto`
 //! level N                 the initial feature level; the default is the latest
 //! raise                   every member supports the latest feature level
 //! group_entries           treats group membership entries like other proposals; by default they are hidden
@@ -222,6 +223,10 @@ impl Player {
             }
             "restartable" => {
                 self.staging.restartable_id_prefixes = words.iter().map(|prefix| (*prefix).to_owned()).collect();
+                self.leader.change_staging(self.staging.clone());
+            }
+            "restartable_auto" => {
+                self.staging.is_restartable_auto = words == ["on"];
                 self.leader.change_staging(self.staging.clone());
             }
             "aborts" => {

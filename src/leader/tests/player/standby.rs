@@ -4,7 +4,7 @@
 //! standby alone|impossible|incomplete|complete    which voters hold it
 //! standby held N          a majority holds the messages up to N
 //! standby sent            shows the messages since the last call
-//! standby recover N       a new term collects the standby as of message N, and starts
+//! standby recover N [full]    a new term collects the standby as of message N, and starts; `full` is on full disks
 //! ```
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::Player;
 use super::nodes::Committed;
-use crate::leader::{Cover, KeptStage, StandbyChange};
+use crate::leader::{Collected, Cover, KeptStage, StandbyChange};
 use crate::state::command::{Command, Entry};
 use crate::types::ConnectionId;
 
@@ -29,7 +29,7 @@ impl Player {
                 return self.carry_out(actions);
             }
             ["sent"] => return self.show_sent(),
-            ["recover", number] => return self.recover(number.parse().unwrap()),
+            ["recover", number, options @ ..] => return self.recover(number.parse().unwrap(), options == ["full"]),
             other => panic!("standby {other:?}"),
         };
         let actions = self.leader.staging_handler().follow_cover(&self.machine, self.now, cover);
@@ -48,7 +48,7 @@ impl Player {
         self.streamed.iter().enumerate().skip(first).map(show).collect()
     }
 
-    fn recover(&mut self, number: usize) -> String {
+    fn recover(&mut self, number: usize, lacks_space: bool) -> String {
         self.show_sent();
         let mut kept = BTreeMap::<Arc<str>, KeptStage>::new();
         for change in std::mem::take(&mut self.streamed).into_iter().take(number) {
@@ -65,13 +65,16 @@ impl Player {
         self.machine.apply_blank(index, self.term);
         self.log.push(Committed { index, term: self.term, entry: None });
         let ids = self.machine.transactions().uncollected(self.term);
-        let recovery = self.leader.staging_handler().recover((&self.machine, self.now, self.term), &ids, kept);
-        for command in recovery.commands.into_iter().chain([Command::TxnRecovered]) {
+        let mut collected = Collected::new(&self.machine, self.now, &ids, kept);
+        collected.lacks_space = lacks_space;
+        for command in std::mem::take(&mut collected.revocations) {
             out += &format!("recover with {}\n", self.command(&command));
             self.apply_entry(&Entry { now_ms: self.now.wall_ms, command });
         }
         self.first_connection = self.term.0 * 100;
-        let actions = self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(self.term.0 * 100 - 1));
+        let mut actions =
+            self.leader.start_term(&self.machine, self.term, self.now, ConnectionId(self.term.0 * 100 - 1));
+        actions.extend(self.leader.staging_handler().adopt(&self.machine, self.now, collected));
         out + &self.carry_out(actions)
     }
 }

@@ -124,6 +124,10 @@ pub(in crate::leader) struct Stage {
     pub(super) deadline_ms: u64,
     /// When its client last got an answer from memory (monotonic).
     pub(super) active_ms: u64,
+    /// For how long its requests have waited for steps, apart from the current wait.
+    pub(super) waited_ms: u64,
+    /// When that wait began (monotonic).
+    waits_since_ms: Option<u64>,
     /// When it is checked for a move next (monotonic).
     pub(super) move_check_ms: Option<u64>,
     /// Whether any of its requests was acknowledged from memory, other than an early Add request.
@@ -170,6 +174,8 @@ impl Stage {
             opened_wall_ms: opened.wall_ms,
             deadline_ms,
             active_ms: opened.mono_ms,
+            waited_ms: 0,
+            waits_since_ms: None,
             move_check_ms: None,
             acknowledged: false,
             added_early: false,
@@ -240,6 +246,11 @@ impl Stage {
             self.log(|| Arrival::Batch(stored));
         }
         inserted
+    }
+
+    /// Returns the batches that it has in memory.
+    pub fn batches(&self) -> impl Iterator<Item = &Batch> {
+        self.partitions.values().flat_map(|staged| &staged.batches)
     }
 
     /// Returns the order of its batches in a partition, if it has any there.
@@ -379,6 +390,12 @@ impl Stage {
         self.place.steps().map_or(0, Steps::acks)
     }
 
+    /// Follows a change of the responses that wait for steps, to add up the time in which there is one.
+    pub fn note_wait(&mut self, now_ms: u64) {
+        self.waited_ms += self.waits_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
+        self.waits_since_ms = (self.awaits_steps() > 0).then_some(now_ms);
+    }
+
     /// Takes all waiting responses.
     pub fn take_acks(&mut self) -> Vec<(Token, Response)> {
         let mut acks: Vec<_> = self.acks.drain(..).map(|ack| (ack.token, ack.response)).collect();
@@ -405,8 +422,8 @@ impl Stage {
             producer: self.producer,
             fence,
             bump,
-            batches: self.partitions.values().flat_map(|staged| staged.batches.iter().cloned()).collect(),
-            chunks: self.place.steps().and_then(Steps::named),
+            batches: self.batches().cloned().collect(),
+            chunks: self.place.steps().and_then(|steps| steps.named_in_commit(logged.map(|logged| logged.named()))),
             offsets: logged.map_or_else(|| self.staged_offsets(), |logged| logged.offsets.clone()),
         }
     }

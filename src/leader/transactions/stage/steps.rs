@@ -86,6 +86,10 @@ pub(in crate::leader) struct Steps {
     pub repeatable: Option<Box<Command>>,
     /// Raft has refused that step. It still counts as in flight, and is proposed again.
     pub is_refused: bool,
+    /// The last step in flight has batches that await their cut. Later steps would overtake it, so they wait.
+    is_cutting: bool,
+    /// The log has other bytes of a batch than the leader had, so only the log knows their checksum.
+    has_cuts: bool,
     /// A step in flight timed out.
     pub unknown: bool,
     /// Why a step was lost. The stage is reset to the log's state once no other step is in flight.
@@ -105,9 +109,15 @@ impl Steps {
         Self { stage_id: Some(logged.stage_id), count: logged.count, crc: logged.crc, ..Self::default() }
     }
 
-    /// Returns the stage id, step count and checksum that the commit entry must carry.
+    /// Returns the stage id, step count and checksum, once the first step is applied.
     pub fn named(&self) -> Option<Chunks> {
         self.stage_id.map(|stage_id| Chunks { stage_id, count: self.count, crc: self.crc })
+    }
+
+    /// Returns the same for a commit. `logged` is what the log has of the stage.
+    pub fn named_in_commit(&self, logged: Option<Chunks>) -> Option<Chunks> {
+        let crc = logged.filter(|_| self.has_cuts).map_or(self.crc, |logged| logged.crc);
+        self.named().map(|named| Chunks { crc, ..named })
     }
 
     /// Queues data to write, or a response.
@@ -147,7 +157,7 @@ impl Steps {
 
     /// Returns whether the queue should be taken now. Added partitions and groups alone wait for the next write.
     pub fn is_due(&self, may_overlap: bool) -> bool {
-        let overlaps = may_overlap && !self.is_in_doubt() && self.in_flight.len() < IN_FLIGHT_MAX;
+        let overlaps = may_overlap && !self.is_cutting && !self.is_in_doubt() && self.in_flight.len() < IN_FLIGHT_MAX;
         (overlaps || !self.is_writing())
             && self.waiting.iter().any(|arrival| !matches!(arrival, Arrival::Partition(_) | Arrival::Group(_)))
     }
@@ -248,7 +258,8 @@ impl Steps {
     }
 
     /// Notes the ticket of the step that was counted last, and the responses that wait for it.
-    pub fn note_in_flight(&mut self, ticket: Ticket, waiters: Waiters) {
+    pub fn note_in_flight(&mut self, ticket: Ticket, waiters: Waiters, needs_cuts: bool) {
+        (self.is_cutting, self.has_cuts) = (needs_cuts, self.has_cuts || needs_cuts);
         self.in_flight.push_back((ticket, waiters));
     }
 
@@ -297,6 +308,7 @@ impl Steps {
         let ended = at.and_then(|at| self.in_flight.remove(at));
         self.unknown &= self.is_writing();
         self.repeatable = None;
+        self.is_cutting &= self.is_writing();
         ended.map(|(_, waiters)| waiters.acks).unwrap_or_default()
     }
 

@@ -6,7 +6,7 @@
 //! A stage leaves the standby only when the leader has applied the entry that ends it or finishes its move to the log,
 //! because an entry in flight may still be lost. An abort by the broker is such a move.
 //!
-//! `protection` decides whether memory may be used, and `recovery` settles what an earlier leader has left.
+//! `protection` decides whether memory may be used, and `recovery` takes over what an earlier leader has left.
 
 pub(in crate::leader) mod protection;
 pub(in crate::leader) mod recovery;
@@ -126,9 +126,10 @@ impl Transactions {
 
     /// Removes the id's stage from the standby, because the log has it or its end.
     pub(super) fn drop_from_standby(&mut self, id: &str) {
-        let Some(stream) = &mut self.stream else { return };
+        self.note_recovered(id);
         let stage = self.by_id.get_mut(id).and_then(|transaction| transaction.stage.as_deref_mut());
-        if let Some(streamed) = stage.and_then(|stage| stage.streamed.take()).filter(|streamed| streamed.number > 0) {
+        let streamed = stage.and_then(|stage| stage.streamed.take()).filter(|streamed| streamed.number > 0);
+        if let (Some(stream), Some(streamed)) = (&mut self.stream, streamed) {
             stream.bytes -= streamed.bytes;
             stream.send(StandbyChange::Drop(id.into()));
         }

@@ -17,7 +17,8 @@ pub(crate) enum Cover {
     /// The leader is the only voter.
     #[default]
     Alone,
-    /// There can be no standby now: the feature level is too low, there are only two voters, or the voters change.
+    /// There can be no standby now: the feature level is too low, there are only two voters, the voters change, or the
+    /// leader stops.
     Impossible,
     /// Too few voters hold it.
     Incomplete,
@@ -50,16 +51,19 @@ impl StageHandler<'_> {
     }
 
     /// Starts the stream, after the entry that allows it. Nothing may be in memory then, so that a standby of this term
-    /// has every transaction that has a grant or a begin marker.
+    /// has every transaction that has a grant or a begin marker. The same entry ends a recovery and frees its standby.
     pub fn begin_stream(&mut self, cx: &mut EventContext<'_>) {
-        let Transactions { stream, cover, drain, placement, .. } = &*self.transactions;
-        let is_wanted = placement.mode == Mode::Auto && matches!(cover, Cover::Incomplete | Cover::Complete);
-        if !is_wanted || stream.is_some() || drain.is_exposed {
-            return;
-        }
+        let Transactions { stream, cover, drain, placement, recovering, .. } = &*self.transactions;
+        let can_stream = placement.mode == Mode::Auto && matches!(cover, Cover::Incomplete | Cover::Complete);
+        let is_due = can_stream && stream.is_none() && !drain.is_exposed;
         if cx.machine.transactions().recovered_term() == Some(cx.term) {
-            self.transactions.stream = Some(Stream::default());
-        } else if !self.proposals.allows_standby() {
+            if is_due {
+                self.transactions.stream = Some(Stream::default());
+            }
+        } else if (is_due || recovering.is_some())
+            && !self.transactions.is_recovering()
+            && !self.proposals.allows_standby()
+        {
             self.proposals.propose(cx, Command::TxnRecovered, Purpose::Standby);
         }
     }
@@ -79,6 +83,7 @@ impl Transactions {
     /// Returns what a crash of this leader would do to its transactions.
     pub fn exposure(&self) -> Exposure {
         match (self.placement.mode, self.cover) {
+            _ if self.is_recovering() => Exposure::Draining,
             (Mode::Replicated, _) => Exposure::Logged,
             _ if self.lacks_standby() && self.drain.is_exposed => Exposure::Draining,
             _ if self.lacks_standby() => Exposure::Logged,

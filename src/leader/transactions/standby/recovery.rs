@@ -1,20 +1,21 @@
-//! Turns the standby of an earlier term into entries, before the new leader serves (`state/recovery.rs`).
+//! Takes over the transactions of an earlier term's standby (`state/recovery.rs`).
 //!
-//! A recovered transaction becomes a logged one, so the rest of the leader does not know that it was in memory.
+//! The new leader serves at once, and moves each recovered stage to the log like one of its own. The voters keep the
+//! old standby until the last move is done, so a further leader can repeat those that are not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::config::limits;
 use crate::leader::EventContext;
-use crate::leader::produce::dedupe::deduplicate_step;
-use crate::leader::request::MemberRef;
-use crate::leader::transactions::stage::StagedOffset;
-use crate::leader::transactions::stage::steps::{Arrival, Steps};
+use crate::leader::transactions::Transactions;
+use crate::leader::transactions::aborts::AbortCause;
+use crate::leader::transactions::stage::Stage;
 use crate::leader::transactions::stages::StageHandler;
 use crate::state::Machine;
-use crate::state::command::{Command, MemberOffsets, StampedStep};
-use crate::types::{LogIndex, Now, Term};
+use crate::state::command::{Command, StampedStep};
+use crate::types::trees::CollectTree;
+use crate::types::{LogIndex, Now};
 
 /// A stage, as a standby holds it.
 #[derive(Debug, Default, PartialEq)]
@@ -23,62 +24,81 @@ pub(crate) struct KeptStage {
     pub steps: Vec<StampedStep>,
 }
 
-/// The entries that settle the grants and begin markers of an earlier term.
+/// What settles the grants and begin markers of an earlier term.
 #[derive(Debug, Default)]
-pub(crate) struct Recovery {
-    pub commands: Vec<Command>,
-    /// The open transactions among them.
-    pub transactions: u64,
+pub(crate) struct Collected {
+    /// For the ids without an open transaction. They must be applied before the term starts.
+    pub revocations: Vec<Command>,
+    stages: Vec<(Arc<str>, Stage)>,
+    /// The size of their batches.
+    pub record_bytes: u64,
+    /// The disks cannot take those batches, so the transactions that have any are aborted.
+    pub lacks_space: bool,
 }
 
-impl StageHandler<'_> {
+impl Collected {
     /// Settles the grants and markers of `ids`. `kept` must be the furthest standby among those of a majority, so
-    /// that it has every write that was acknowledged.
+    /// that it has every write that was acknowledged. The work grows with its size, so it needs no leader.
     ///
     /// A stage with another name belongs to a transaction that has ended. Without a stage, no write was acknowledged: a
-    /// grant is revoked, and a marker becomes an empty logged transaction.
-    pub fn settle_collected(
-        &mut self,
-        (machine, now, term): (&Machine, Now, Term),
-        ids: &[String],
-        mut kept: BTreeMap<Arc<str>, KeptStage>,
-    ) -> Recovery {
-        let (cx, transactions) = (EventContext { machine, now, term, out: Vec::new() }, machine.transactions());
-        let (mut recovery, mut revoked, mut revoked_bytes) = (Recovery::default(), Vec::new(), 0);
+    /// grant is revoked, and a marker becomes an empty transaction.
+    pub fn new(machine: &Machine, now: Now, ids: &[String], mut kept: BTreeMap<Arc<str>, KeptStage>) -> Self {
+        let transactions = machine.transactions();
+        let (mut collected, mut revoked, mut revoked_bytes) = (Self::default(), Vec::new(), 0);
         for (id, state) in ids.iter().filter_map(|id| Some((id, transactions.get(id)?))) {
-            let stage = kept.remove(id.as_str()).filter(|stage| Some(stage.name) == transactions.stage_name(id));
-            if stage.is_none() && state.open_begin.is_none() {
+            let kept = kept.remove(id.as_str()).filter(|stage| Some(stage.name) == transactions.stage_name(id));
+            if kept.is_none() && state.open_begin.is_none() {
                 revoked.push(id.clone());
                 revoked_bytes += id.len() + size_of::<u32>();
                 if revoked_bytes >= limits::EXPIRED_NAME_BYTES_MAX {
-                    recovery.commands.push(Command::RevokeGrants(std::mem::take(&mut revoked)));
+                    collected.revocations.push(Command::RevokeGrants(std::mem::take(&mut revoked)));
                     revoked_bytes = 0;
                 }
                 continue;
             }
-            let mut steps = Steps::moving(stage.unwrap_or_default().steps.into_iter().flat_map(arrivals));
-            let mut keys = BTreeMap::new();
-            while let (Some(mut stamped), _) = steps.take(id, state.producer, self.settings.entry_bytes_max) {
-                self.stats.duplicates += deduplicate_step(&cx, &mut stamped.step.batches, &mut keys);
-                steps.note_proposed(&stamped.step.batches);
-                recovery.commands.push(Command::StampedStep(stamped));
-            }
-            recovery.transactions += 1;
+            let deadline_ms = now.mono_ms + u64::try_from(state.timeout_ms).unwrap_or(0);
+            let mut stage = Stage::new(state.producer, 0, now, deadline_ms);
+            stage.recover_from_standby(machine, kept.unwrap_or_default().steps);
+            collected.record_bytes += (stage.entry_bytes - stage.offset_bytes) as u64;
+            collected.stages.push((id.as_str().into(), stage));
         }
-        recovery.commands.extend((!revoked.is_empty()).then_some(Command::RevokeGrants(revoked)));
-        recovery
+        collected.revocations.extend((!revoked.is_empty()).then_some(Command::RevokeGrants(revoked)));
+        collected
     }
 }
 
-/// Returns the content of a step, so that it can be split by this leader's limit for entries.
-fn arrivals(StampedStep { step, offsets, .. }: StampedStep) -> impl Iterator<Item = Arrival> {
-    let offsets = offsets.into_iter().flat_map(|MemberOffsets { staged, member }| {
-        let (group, member_id) = (staged.group.into(), member.member_id.into());
-        let member = MemberRef { group, generation: member.generation, member_id, instance_id: None };
-        let stamp = staged.staged_at;
-        staged.offsets.into_iter().map(move |write| StagedOffset { write, member: member.clone(), stamp })
-    });
-    let partitions = step.partitions.into_iter().map(Arrival::Partition);
-    let groups = step.groups.into_iter().map(|group| Arrival::Group(group.into()));
-    partitions.chain(groups).chain(offsets.map(Arrival::Offset)).chain(step.batches.into_iter().map(Arrival::Batch))
+impl StageHandler<'_> {
+    /// Opens the collected stages when the term starts. Their timers propose their first steps.
+    pub fn adopt(&mut self, cx: &mut EventContext<'_>, collected: Collected) {
+        self.transactions.recovering = Some(collected.stages.iter().map(|(id, _)| id.clone()).collect_tree());
+        for (id, mut stage) in collected.stages {
+            stage.offsets.values().flat_map(BTreeMap::values).for_each(|it| self.proposals.note_stamp(it.stamp));
+            stage.number = self.transactions.next_number();
+            let has_batches = stage.entry_bytes > stage.offset_bytes;
+            self.transactions.entry(&id).stage = Some(Box::new(stage));
+            self.transactions.list(&id);
+            self.transactions.unheard.insert(id.clone());
+            // The followers would refuse its step, and no entry behind that could commit, not even a deletion.
+            if collected.lacks_space && has_batches {
+                self.abort_stage(cx, &id, AbortCause::DiskFull);
+                self.transactions.staging_stats.unrecovered += 1;
+            } else {
+                self.transactions.check_move_at(&id, cx.now.mono_ms);
+            }
+        }
+    }
+}
+
+impl Transactions {
+    /// Returns whether the log still lacks a stage that this term has collected.
+    pub(in crate::leader) fn is_recovering(&self) -> bool {
+        self.recovering.as_ref().is_some_and(|ids| !ids.is_empty())
+    }
+
+    /// Notes that the id's stage no longer needs the old standby, because the log has it or its end.
+    pub(super) fn note_recovered(&mut self, id: &str) {
+        if self.recovering.as_mut().is_some_and(|ids| ids.remove(id)) {
+            self.staging_stats.recovered += u64::from(self.live(id).is_some_and(|stage| stage.place.is_logged()));
+        }
+    }
 }

@@ -1,8 +1,8 @@
 //! Asks the voters for the standby of an earlier term.
 //!
-//! A majority held every acknowledged write. So among the standbys of any majority, the furthest has them all.
+//! A majority held every acknowledged write. So among the standbys of any majority, the furthest has them all. Decoding
+//! one takes time in proportion to its size, so that happens off Raft's threads.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::{RECONNECT_AFTER, TICK, connect};
-use crate::leader::KeptStage;
+use crate::leader::Collected;
 use crate::log::peers::Peers;
 use crate::log::peers::link::expect;
 use crate::log::peers::message::{STANDBY_COLLECT, STANDBY_COPY, STANDBY_NONE};
-use crate::log::sequencer::Sequencer;
 use crate::log::sequencer::recovery::Collection;
+use crate::log::sequencer::{Sequencer, fits_into};
 use crate::log::standby::stages::{Standby, head};
+use crate::os::spawn_blocking;
 use crate::types::Term;
 
 /// How long a collection may go without receiving anything. All requests wait for it.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
+/// How long the other voters get to report their space, once those of a majority have reported too little.
+const REPORTS_WITHIN: Duration = Duration::from_millis(400);
+const REPORTS_POLL: Duration = Duration::from_millis(2);
 
 /// Returns the stages of the furthest standby of a majority. Returns None if too few voters have one, or answer.
-pub(super) async fn collect(
-    peers: &Arc<Peers>,
-    sequencer: &Sequencer,
-    due: &Collection,
-) -> Option<BTreeMap<Arc<str>, KeptStage>> {
+pub(super) async fn collect(peers: &Arc<Peers>, sequencer: &Arc<Sequencer>, due: &Collection) -> Option<Collected> {
     let progress = Mutex::new(Instant::now());
     let asked = due.voters.iter().map(|id| ask_until_answered(peers, sequencer, (*id, due.of), &progress));
     let mut answers: FuturesUnordered<_> = asked.collect();
@@ -46,7 +46,34 @@ pub(super) async fn collect(
             furthest = std::cmp::max_by_key(furthest, standby, |standby| standby.number);
         }
     }
-    furthest.into_stages().ok()
+    let (rebuilding, ids) = (sequencer.clone(), due.ids.clone());
+    let rebuild = move || Some(rebuilding.rebuild(&ids, furthest.into_stages().ok()?));
+    let mut collected = spawn_blocking(rebuild).await.ok()??;
+    collected.lacks_space =
+        collected.record_bytes > 0 && !has_space(peers, sequencer, due, collected.record_bytes).await;
+    Some(collected)
+}
+
+/// Returns whether this node and a majority of the voters have space for the collected records. A new leader must wait
+/// for the voters' first reports.
+async fn has_space(peers: &Peers, sequencer: &Sequencer, due: &Collection, record_bytes: u64) -> bool {
+    let (began, needed) = (Instant::now(), due.voters.len() / 2);
+    let mut heard_at = None;
+    while sequencer.has_own_space_for(record_bytes) {
+        let others = due.voters.iter().filter(|id| **id != peers.identity.node_id);
+        let rooms: Vec<u64> = others.filter_map(|id| Some(sequencer.fitness.reported(*id)?.room_bytes)).collect();
+        if rooms.iter().filter(|room| **room > 0 && fits_into(**room, record_bytes)).count() >= needed {
+            return true;
+        }
+        if rooms.len() >= needed && heard_at.get_or_insert_with(Instant::now).elapsed() >= REPORTS_WITHIN {
+            break;
+        }
+        if heard_at.is_none() && began.elapsed() >= STALLED_AFTER {
+            return true;
+        }
+        tokio::time::sleep(REPORTS_POLL).await;
+    }
+    false
 }
 
 /// Returns a voter's standby, or None if it has none of that term.
@@ -58,7 +85,8 @@ async fn ask_until_answered(
 ) -> Option<Standby> {
     if id == peers.identity.node_id {
         // A leader's own vote is durable.
-        return Standby::decode(Bytes::from(sequencer.standbys.answer(term)?.concat())).ok();
+        let copy = sequencer.standbys.answer(term)?;
+        return spawn_blocking(move || Standby::decode(Bytes::from(copy.concat()))).await.ok()?.ok();
     }
     loop {
         match ask(peers, (id, term), progress).await {
@@ -86,7 +114,7 @@ async fn ask(peers: &Arc<Peers>, (id, term): (u64, Term), progress: &Mutex<Insta
         return Ok(None);
     }
     expect(&frame, STANDBY_COPY)?;
-    let standby = Standby::decode(frame.body).map_err(io::Error::other)?;
+    let standby = spawn_blocking(move || Standby::decode(frame.body)).await?.map_err(io::Error::other)?;
     *progress.lock() = Instant::now();
     Ok(Some(standby).filter(|standby| standby.term == term))
 }

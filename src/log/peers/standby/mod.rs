@@ -43,9 +43,10 @@ pub(in crate::log) async fn run(peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
     let mut running = FuturesUnordered::new();
     loop {
         if let Some(due) = sequencer.due_collection()
-            && let Some(kept) = sequencer.while_leading(due.leading, collect::collect(&peers, &sequencer, &due)).await
+            && let Some(collected) =
+                sequencer.while_leading(due.leading, collect::collect(&peers, &sequencer, &due)).await
         {
-            sequencer.recover(due.leading, kept).await;
+            sequencer.recover(due.leading, collected).await;
         }
         let mut wanted = Vec::new();
         if let Some(term) = sequencer.review_standby() {

@@ -11,11 +11,14 @@ use crate::log::peers::frame::{self, Frame, FrameReader};
 use crate::log::peers::message::{STANDBY_CHANGES, STANDBY_COLLECT, STANDBY_COPY, STANDBY_HELD, STANDBY_NONE};
 use crate::log::peers::{ANSWER_WITHIN, Peers, WRITE_WITHIN};
 use crate::log::standby::stages::take_head;
+use crate::os::spawn_blocking;
 use crate::tls::{ReadHalf, WriteHalf};
 use crate::types::Term;
 
 /// A leader sends several frames a second, so a stream that is silent for this long has lost its leader.
 const SILENT_MAX: Duration = Duration::from_secs(30);
+/// A disk that has not answered for this long may not store a vote before the collection is given up.
+const STALLED_MS: u64 = 1_000;
 /// How often a collection checks whether the new leader's vote is durable here.
 const VOTE_POLL: Duration = Duration::from_millis(1);
 
@@ -29,9 +32,12 @@ pub(in crate::log::peers) async fn serve(
     if first.kind == STANDBY_COLLECT {
         return answer(first, writer, local, peers).await;
     }
-    let (standbys, mut id) = (&local.sequencer.standbys, first.id);
-    let mut held = standbys.receive_copy(first.body, voted(local));
-    loop {
+    if !may_hold(local) {
+        return Ok(());
+    }
+    let (sequencer, vote, mut id) = (local.sequencer.clone(), voted(local), first.id);
+    let mut held = spawn_blocking(move || sequencer.standbys.receive_copy(first.body, vote)).await?;
+    while may_hold(local) {
         let body = Bytes::copy_from_slice(&held.map_err(io::Error::other)?.to_le_bytes());
         peers.count_sent(frame::write_steadily(&mut writer, STANDBY_HELD, id, &[body], WRITE_WITHIN).await?);
         let Some(frame) = timeout(SILENT_MAX, reader.next()).await?? else { return Ok(()) };
@@ -39,8 +45,16 @@ pub(in crate::log::peers) async fn serve(
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("kind {} in a standby", frame.kind)));
         }
         peers.meters.received.increment(frame.body.len() as u64);
-        (id, held) = (frame.id, standbys.receive_changes(frame.body));
+        (id, held) = (frame.id, local.sequencer.standbys.receive_changes(frame.body));
     }
+    Ok(())
+}
+
+/// Returns whether this node could answer a collection after a crash of the leader. It cannot if it has stopped by
+/// then, or if its disk does not store the new leader's vote. It then ends the stream, and the leader stops
+/// counting it.
+fn may_hold(local: &Local) -> bool {
+    !local.sequencer.standbys.is_leaving() && local.sequencer.fitness.own().stalled_ms < STALLED_MS
 }
 
 /// Sends this node's standby of the requested term, once no later process of this node would follow that term.

@@ -377,6 +377,13 @@ pub(super) const OWN: &[Setting] = &[
     setting("katomic.txn.logged.id.prefixes", String, Some(""), Any, "Transactional ids that are always logged."),
     setting("katomic.txn.principal.bytes.max", Long, None, Any, "Bytes of one principal's open transactions."),
     setting(
+        "katomic.txn.restartable.auto",
+        Boolean,
+        Some("true"),
+        Any,
+        "Whether a busy librdkafka producer that commits offsets is restartable without being listed, so that its transactions take one entry.",
+    ),
+    setting(
         "katomic.txn.restartable.id.prefixes",
         String,
         Some(""),
