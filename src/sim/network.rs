@@ -30,6 +30,8 @@ pub struct Conn {
     pub client: usize,
     /// The `client.id` of its requests.
     pub client_id: Arc<str>,
+    /// The software name in its ApiVersions.
+    pub software: &'static str,
     pub node: NodeId,
     /// Which life of the node it belongs to, once accepted, and its number there.
     pub accepted: Option<(u64, ConnectionId)>,
@@ -53,10 +55,11 @@ pub struct Conn {
 
 impl Conn {
     /// A connection that `client` opens.
-    pub fn new(client: usize, client_id: Arc<str>, node: NodeId) -> Self {
+    pub fn new(client: usize, (client_id, software): (Arc<str>, &'static str), node: NodeId) -> Self {
         Self {
             client,
             client_id,
+            software,
             node,
             accepted: None,
             open_at_server: true,

@@ -100,6 +100,8 @@ pub struct Counts {
     pub grants: u64,
     pub partial_steps: u64,
     pub recovered: u64,
+    /// Aborts that failed, because they may have followed a commit.
+    pub refused_aborts: u64,
     pub archive_changes: u64,
     pub cold_reads: u64,
     pub restores: u64,
@@ -224,8 +226,8 @@ impl Oracle {
 
     /// A producer got a fatal error. `born` is the result of its InitProducerId. Returns whether a change of leader has
     /// fenced it, so that the application must make a new producer.
-    pub fn fatal(&mut self, id: &str, born: Option<ProducerIdAndEpoch>, told: &str) -> bool {
-        let must_restart = invariants::needless_fatal::fatal(self, id, born, told);
+    pub fn fatal(&mut self, producer: (&str, bool), born: Option<ProducerIdAndEpoch>, told: &str) -> bool {
+        let must_restart = invariants::needless_fatal::fatal(self, producer, born, told);
         *if must_restart { &mut self.counts.restarted } else { &mut self.counts.fenced } += 1;
         must_restart
     }

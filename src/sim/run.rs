@@ -8,11 +8,11 @@ use super::clients::admin::Admin;
 use super::clients::atomic::AtomicWriter;
 use super::clients::committed::CommittedReader;
 use super::clients::copier::Copier;
-use super::clients::core::{AfterAbort, Protocol, Style};
 use super::clients::pipeline::{Pipeline, Worker};
 use super::clients::plain::Plain;
 use super::clients::producer::Producer;
 use super::clients::queue_admin;
+use super::clients::style::{AfterAbort, Protocol, Style};
 use super::faults::Fault;
 use super::invariants::{everything_ends, restores, written_once};
 use super::lasting::{self, Lasting};
@@ -91,10 +91,12 @@ fn setup(seed: u64, mutant: Mutant) -> Setup {
 /// Draws how a transactional client behaves.
 pub fn style(world: &mut World, protocol: Protocol) -> Style {
     let after_abort = [AfterAbort::Bumps, AfterAbort::Rewinds, AfterAbort::GoesOn][world.rng.index(3)];
+    let is_librdkafka = protocol == Protocol::Tv1 && world.rng.chance(600);
     Style {
         protocol,
         after_abort,
-        pipelined: 1 + world.rng.index(3),
+        is_librdkafka,
+        pipelined: if is_librdkafka { 5 } else { 1 + world.rng.index(3) },
         timeout_ms: if world.rng.chance(300) { 1_500 } else { 60_000 },
         offsets_with_records: world.rng.chance(500),
         idles_per_mille: 60,
@@ -129,6 +131,7 @@ fn populate(world: &mut World) {
     let steady = Style { idles_per_mille: 20, topic: "out", ..style(world, Protocol::Tv1) };
     world.add(Box::new(Producer::new(format!("{RESTARTABLE}t").into(), steady)));
     world.add(Box::new(Pipeline::new("restarts", format!("{RESTARTABLE}p").into(), steady, false)));
+    world.add(Box::new(Pipeline::new("one-entry", "w".into(), Style { is_librdkafka: true, ..steady }, false)));
     for group in [None, Some("atomic"), Some("atomic")] {
         world.add(Box::new(AtomicWriter::new(group)));
     }

@@ -103,6 +103,7 @@ fn simulated_fault_runs_keep_all_invariants_and_reach_minimum_coverage() {
         ("restarts of fenced producers", mean(|run| run.counts.restarted), 0.1),
         ("grants", mean(|run| run.counts.grants), 1.0),
         ("partial steps", mean(|run| run.counts.partial_steps), 1.0),
+        ("aborts refused after an unseen commit", mean(|run| run.counts.refused_aborts), 0.1),
         ("transactions recovered from a standby", mean(|run| run.counts.recovered), 0.1),
         ("entries of the archiver", mean(|run| run.counts.archive_changes), 5.0),
         ("reads of evicted segments", mean(|run| run.counts.cold_reads), 3.0),

@@ -6,6 +6,9 @@
 //! TV1 clients differ after an abort. Some take a new epoch (Java, librdkafka), some reuse the aborted sequence numbers
 //! for new data, and some continue after them. A client may also switch to TV2 after its first transaction, and keep
 //! its epoch and sequence numbers.
+//!
+//! Any client may abort a commit whose response it has missed: librdkafka if the coordinator's name stops resolving,
+//! Java after a failed send, and sarama after its last retry. librdkafka sends one partition in each Produce.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +24,12 @@ use katomic::types::{Offset, ProducerIdAndEpoch, Refusal, TopicPartition};
 use super::super::invariants::lost_write;
 use super::super::oracle::{Consumed, End, Meaning, Offsets};
 use super::super::records::{BatchNumber, batch};
-use super::super::world::World;
+use super::super::world::{LIBRDKAFKA, World};
+use super::style::{AfterAbort, Protocol, Style};
 use super::{Class, Session, Tag};
+
+/// How often a client that waits to retry its commit aborts instead, in each turn.
+const ABANDONS_PER_MILLE: u64 = 60;
 
 /// The progress of one request of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,40 +37,6 @@ enum Step {
     Todo,
     Sent,
     Done,
-}
-
-/// The transaction protocol that a client uses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Protocol {
-    Tv1,
-    Tv2,
-    /// TV1 for the first transaction, TV2 from then on (franz-go).
-    Turns,
-}
-
-/// What a TV1 client does after an abort.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterAbort {
-    Bumps,
-    Rewinds,
-    GoesOn,
-}
-
-/// How a client behaves.
-#[derive(Clone, Copy, Debug)]
-pub struct Style {
-    pub protocol: Protocol,
-    pub after_abort: AfterAbort,
-    /// The maximum number of Produce requests in flight.
-    pub pipelined: usize,
-    /// `transaction.timeout.ms`.
-    pub timeout_ms: i32,
-    /// Whether TxnOffsetCommit uses the connection of Produce (librdkafka) instead of that of EndTxn (aiokafka).
-    pub offsets_with_records: bool,
-    /// How many of a thousand transactions stay idle for a while before they end.
-    pub idles_per_mille: u64,
-    /// The topic that gets most of its batches.
-    pub topic: &'static str,
 }
 
 /// One batch of a transaction.
@@ -103,6 +76,8 @@ struct Txn {
     aborts: bool,
     must_abort: bool,
     ending: Option<bool>,
+    /// It was aborted after a commit without a response.
+    is_abandoned: bool,
     before: BTreeMap<TopicPartition, i32>,
     idle_until_us: u64,
 }
@@ -129,7 +104,7 @@ pub struct Core {
     txn: Option<Txn>,
     /// Whether it got a fatal error.
     pub dead: bool,
-    /// Whether a change of leader caused that error, so that the application makes a new producer.
+    /// Whether a change of leader or a lost response caused that error, so that the application makes a new producer.
     pub must_restart: bool,
     /// Whether TxnOffsetCommit was refused, so that the member must rejoin its group.
     pub member_refused: bool,
@@ -214,6 +189,7 @@ impl Core {
             aborts: plan.aborts,
             must_abort: false,
             ending: None,
+            is_abandoned: false,
             before,
             idle_until_us: world.now_us + idle_us,
         });
@@ -224,8 +200,15 @@ impl Core {
         if self.dead {
             return;
         }
+        if self.style.is_librdkafka {
+            world.software.insert(session.client, LIBRDKAFKA);
+        }
         let Some(pair) = self.pair else { return self.init(world, session) };
         let Some(txn) = &mut self.txn else { return };
+        if session.will_retry(&Tag::End(true)) && world.rng.chance(ABANDONS_PER_MILLE) {
+            session.forget(|tag| *tag == Tag::End(true));
+            (txn.is_abandoned, txn.must_abort, txn.ending) = (true, true, None);
+        }
         if txn.ending.is_some() {
             return;
         }
@@ -279,7 +262,7 @@ impl Core {
             // Sometimes add a second batch, for another partition.
             let second = (first + 1..txn.parts.len())
                 .find(|at| txn.parts[*at].step == Step::Todo && txn.parts[*at].to != txn.parts[first].to);
-            let second = second.filter(|_| world.rng.chance(300));
+            let second = second.filter(|_| !self.style.is_librdkafka && world.rng.chance(300));
             let in_order =
                 |at: usize| !txn.parts[..at].iter().any(|part| part.step == Step::Todo && part.to == txn.parts[at].to);
             let chosen: Vec<usize> = [Some(first), second.filter(|at| in_order(*at))].into_iter().flatten().collect();
@@ -338,7 +321,10 @@ impl Core {
             return;
         }
         txn.ending = Some(commit);
-        world.oracle.ends(txn.number, commit);
+        // The commit that was abandoned may still be applied. The abort must then fail.
+        if !txn.is_abandoned {
+            world.oracle.ends(txn.number, commit);
+        }
         let end = EndTxn { version, transactional_id: self.id.clone(), producer: pair, commit };
         session.ask(world, Class::Coordinator, Tag::End(commit), Request::EndTxn(end));
     }
@@ -374,10 +360,21 @@ impl Core {
                     (txn.must_abort, txn.ending) = (true, None);
                 }
             }
+            (Tag::End(false), Response::Refused(Refusal::InvalidTxnState)) if self.may_fail_to_abort() => {
+                world.oracle.counts.refused_aborts += 1;
+                (self.must_restart, self.dead, self.txn) = (true, true, None);
+            }
             (_, Response::Refused(refusal)) => self.fatal(world, request, *refusal),
             _ => panic!("{}: {request:?} was answered with {response:?}", self.id),
         }
         None
+    }
+
+    /// Returns whether the abort may look like one after a commit: it is, or a leader change has lost a transaction of
+    /// librdkafka that had only Add requests.
+    fn may_fail_to_abort(&self) -> bool {
+        let has_only_adds = |txn: &Txn| txn.parts.iter().all(|part| part.step == Step::Todo);
+        self.txn.as_ref().is_some_and(|txn| txn.is_abandoned || self.style.is_librdkafka && has_only_adds(txn))
     }
 
     fn produced(&mut self, world: &mut World, parts: &[usize], results: &[Result<Acked, Refusal>]) {
@@ -460,7 +457,8 @@ impl Core {
 
     /// Handles a fatal error. The oracle checks that it has a cause.
     fn fatal(&mut self, world: &mut World, request: &Request, refusal: Refusal) {
-        self.must_restart |= world.oracle.fatal(&self.id, self.born, &format!("{refusal:?} to {request:?}"));
+        self.must_restart |=
+            world.oracle.fatal((&self.id, self.style.is_librdkafka), self.born, &format!("{refusal:?} to {request:?}"));
         self.dead = true;
         self.txn = None;
     }

@@ -16,6 +16,7 @@ pub mod queue_admin;
 pub mod queue_worker;
 pub mod session;
 pub mod stopwatch;
+pub mod style;
 
 use katomic::leader::request::{Request, Response};
 

@@ -16,9 +16,10 @@ use katomic::types::{Offset, Refusal, TopicPartition};
 use super::super::oracle::Meaning;
 use super::super::records::Record;
 use super::super::world::World;
-use super::core::{Core, Finished, Plan, Style};
+use super::core::{Core, Finished, Plan};
 use super::membership::Membership;
 use super::plain::Writer;
+use super::style::Style;
 use super::{Class, Client, Session, Tag};
 
 /// The maximum number of batches per read.

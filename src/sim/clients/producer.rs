@@ -6,7 +6,8 @@ use std::sync::Arc;
 use katomic::leader::request::{Request, Response};
 
 use super::super::world::World;
-use super::core::{Core, Plan, Style};
+use super::core::{Core, Plan};
+use super::style::Style;
 use super::{Client, Session, Tag};
 
 /// The state of the transactional application.

@@ -128,6 +128,11 @@ impl Session {
         self.waiting.values().chain(self.again.iter().map(|(_, waiting)| waiting)).any(|waiting| wanted(&waiting.tag))
     }
 
+    /// Returns whether a request with this tag waits for its retry.
+    pub fn will_retry(&self, tag: &Tag) -> bool {
+        self.again.iter().any(|(_, waiting)| waiting.tag == *tag)
+    }
+
     /// Counts the unanswered requests with a matching tag.
     pub fn count(&self, wanted: impl Fn(&Tag) -> bool) -> usize {
         let all = self.waiting.values().chain(self.again.iter().map(|(_, waiting)| waiting));

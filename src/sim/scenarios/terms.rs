@@ -174,12 +174,14 @@ fn a_transaction_whose_begin_was_lost_can_be_aborted() {
     let committed = stage.stage(conn, "x", pair, at, (0, 1), false);
     stage.end(conn, "x", pair, true, false);
     stage.fault(Fault::Isolate(0, true));
-    stage.must(conn, add("x", pair, &[at]));
     let (produce, _) = stage.batch("x", pair, at, (1, 1), false);
-    let produced = stage.ask(conn, produce);
-    assert!(claims_nothing(produced.as_ref()), "no write is acknowledged before the marker: {produced:?}");
+    for request in [add("x", pair, &[at]), produce] {
+        let answer = stage.ask(conn, request);
+        assert!(claims_nothing(answer.as_ref()), "nothing is acknowledged before the marker: {answer:?}");
+    }
     stage.elect(1);
     let new = stage.open(1);
+    stage.must(new, add("x", pair, &[at]));
     stage.end(new, "x", pair, false, false);
     assert_eq!(stage.log(at), [committed]);
 }

@@ -31,6 +31,9 @@ pub use nodes::{Place, address};
 pub const PROBE: usize = usize::MAX;
 /// What restartable transactional ids begin with.
 pub const RESTARTABLE: &str = "restartable-";
+/// The software names of two libraries.
+pub const JAVA: &str = "apache-kafka-java";
+pub const LIBRDKAFKA: &str = "librdkafka";
 /// After how long a held or cut connection tries again.
 const RETRANSMIT_US: (u64, u64) = (20_000, 250_000);
 
@@ -115,6 +118,8 @@ pub struct World {
     pub clients: Vec<Actor>,
     /// The `client.id` of those that have one.
     pub client_ids: BTreeMap<usize, Arc<str>>,
+    /// The software name of those that are not Java.
+    pub software: BTreeMap<usize, &'static str>,
     pub oracle: Oracle,
     pub timeline: Timeline,
     pub trace: Trace,
@@ -163,6 +168,7 @@ impl World {
             conns: BTreeMap::new(),
             clients: Vec::new(),
             client_ids: BTreeMap::new(),
+            software: BTreeMap::new(),
             oracle: Oracle { states: setup.has_store.then(Vec::new), ..Oracle::default() },
             timeline: Timeline::default(),
             trace: Trace::new(),

@@ -13,7 +13,7 @@ use super::super::mutants::Mutant;
 use super::super::network::{Conn, ConnId, RequestId};
 use super::super::node::{NodeId, Pending};
 use super::super::trace;
-use super::{Event, PROBE, RETRANSMIT_US, World};
+use super::{Event, JAVA, PROBE, RETRANSMIT_US, World};
 
 impl World {
     /// A client opens a connection.
@@ -21,7 +21,8 @@ impl World {
         self.last_conn += 1;
         let id = ConnId(self.last_conn);
         let client_id = self.client_ids.get(&client).cloned().unwrap_or_default();
-        self.conns.insert(id, Conn::new(client, client_id, node));
+        let software = self.software.get(&client).copied().unwrap_or(JAVA);
+        self.conns.insert(id, Conn::new(client, (client_id, software), node));
         self.push_up(id);
         id
     }
@@ -91,7 +92,7 @@ impl World {
                 }
                 let caller = Caller {
                     connection: number,
-                    software: "apache-kafka-java".into(),
+                    software: found.software.into(),
                     client_id: found.client_id.clone(),
                     principal: "User:ANONYMOUS".into(),
                     host: "/127.0.0.1".into(),

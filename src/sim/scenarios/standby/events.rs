@@ -40,7 +40,7 @@ fn must_survive_a_crash(stage: &mut Stage, mut client: Client, next: NodeId) {
     client.write(stage, 0);
     stage.kill(leader);
     client.follow(stage, next);
-    assert_eq!(stage.standby(next).recovered, 1);
+    stage.await_recovered(next, 1);
     client.write(stage, 1);
     client.commit(stage);
     let stored = |partition| stage.world.oracle.logs[&stage.at(partition)].iter().map(|it| it.number).collect();
@@ -54,7 +54,7 @@ fn recovered(kind: Kind) -> (Stage, Client) {
     client.write(&mut stage, 0);
     stage.kill(0);
     client.follow(&mut stage, 1);
-    assert_eq!(stage.standby(1).recovered, 1);
+    stage.await_recovered(1, 1);
     (stage, client)
 }
 
@@ -169,7 +169,7 @@ fn a_node_that_has_installed_a_checkpoint_recovers_a_transaction() {
     client.write(&mut stage, 0);
     stage.kill(0);
     client.follow(&mut stage, 1);
-    assert_eq!(stage.standby(1).recovered, 1);
+    stage.await_recovered(1, 1);
     client.write(&mut stage, 1);
     client.commit(&mut stage);
     client.check(&mut stage);
@@ -252,7 +252,7 @@ fn a_deleted_topic_aborts_a_recovered_transaction() {
     stage.must(client.conn, Request::DeleteTopics(vec![gone.topic]));
     stage.kill(0);
     client.follow(&mut stage, 1);
-    assert_eq!(stage.standby(1).recovered, 1);
+    stage.await_recovered(1, 1);
     client.must_fail(&mut stage);
 }
 
@@ -271,7 +271,7 @@ fn an_expelled_member_aborts_its_recovered_transaction() {
     client.offset(&mut stage, member, 7);
     stage.kill(0);
     client.follow(&mut stage, 1);
-    assert_eq!(stage.standby(1).recovered, 1);
+    stage.await_recovered(1, 1);
     // The member's session ends.
     stage.world.run_ms(15_000);
     client.must_fail(&mut stage);

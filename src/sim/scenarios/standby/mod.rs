@@ -1,28 +1,37 @@
 //! Scenarios of the standby. `rules` has a schedule for each of its rules, and `events` lets recovered transactions
-//! meet the rest of the broker.
+//! meet the rest of the broker. `recovery` has faults during a recovery, `one_entry` the rules for transactions without
+//! a begin marker, and `wide` transactions over many partitions.
 
 mod events;
+mod one_entry;
+mod recovery;
 mod rules;
+mod wide;
 
 use katomic::log::simulation::{self, StandbyFacts};
 
 use super::super::network::{Hold, Lane};
-use super::super::world::RESTARTABLE;
+use super::super::world::{JAVA, LIBRDKAFKA, RESTARTABLE};
 use super::*;
 
 /// How a producer's in-memory transactions are known to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Tv2,
+    /// WaterDrop, which is librdkafka with begin markers.
     Tv1,
+    /// Java with a listed id.
     Restartable,
+    /// librdkafka, with an offset of group `worker` in each commit.
+    Worker,
 }
 
-const KINDS: [Kind; 3] = [Kind::Tv2, Kind::Tv1, Kind::Restartable];
+const KINDS: [Kind; 4] = [Kind::Tv2, Kind::Tv1, Kind::Restartable, Kind::Worker];
 
 /// A producer that writes to both partitions of topic `a`, and remembers what they must hold.
 struct Client {
     id: String,
+    kind: Kind,
     tv2: bool,
     pair: Pair,
     conn: ConnId,
@@ -36,9 +45,11 @@ impl Client {
     /// Returns a new producer at node 0.
     fn new(stage: &mut Stage, kind: Kind) -> Self {
         let id = if kind == Kind::Restartable { format!("{RESTARTABLE}x") } else { "x".to_owned() };
+        stage.world.software.insert(PROBE, if matches!(kind, Kind::Tv1 | Kind::Worker) { LIBRDKAFKA } else { JAVA });
+        stage.world.client_ids.insert(PROBE, if kind == Kind::Tv1 { "waterdrop" } else { "" }.into());
         let conn = stage.open(0);
         let (pair, tv2) = (stage.init(conn, &id, None), kind == Kind::Tv2);
-        Self { id, tv2, pair, conn, sequences: [0; 2], open: Vec::new(), committed: Default::default() }
+        Self { id, kind, tv2, pair, conn, sequences: [0; 2], open: Vec::new(), committed: Default::default() }
     }
 
     /// Returns a producer at node 0 whose next transaction is kept in memory.
@@ -80,10 +91,10 @@ impl Client {
         stage.must(self.conn, request);
     }
 
-    /// Stages an offset of group `g` for partition 0.
+    /// Stages an offset for partition 0.
     fn offset(&mut self, stage: &mut Stage, member: MemberRef, offset: i64) {
         if !self.tv2 {
-            stage.must(self.conn, add_group(&self.id, self.pair, "g"));
+            stage.must(self.conn, add_group(&self.id, self.pair, &member.group));
         }
         stage.must(self.conn, txn_offsets(&self.id, self.pair, member, stage.at(0), offset, self.tv2));
     }
@@ -93,6 +104,14 @@ impl Client {
     }
 
     fn commit(&mut self, stage: &mut Stage) {
+        if self.kind == Kind::Worker {
+            self.offset(stage, nobody("worker"), self.sequences[0].into());
+        }
+        self.send_commit(stage);
+    }
+
+    /// Sends only EndTxn.
+    fn send_commit(&mut self, stage: &mut Stage) {
         self.pair = stage.end(self.conn, &self.id, self.pair, true, self.tv2);
         self.open.drain(..).for_each(|(partition, number)| self.committed[partition].push(number));
         if self.tv2 {
@@ -175,6 +194,19 @@ impl Stage {
         };
         let is_elected = self.world.run_until(10_000, |world| world.with(node, leads) == Some(true));
         assert!(is_elected, "node {node} is not elected: {}", self.world.describe());
+    }
+
+    /// Waits until a new leader has logged so many transactions of the standby, and checks that it has lost none.
+    fn await_recovered(&mut self, node: NodeId, count: u64) {
+        let recovered = |world: &mut World| world.with(node, simulation::standby).map(|it| (it.recovered, it.lost));
+        self.world.run_until(WITHIN_MS, |world| recovered(world) == Some((count, 0)));
+        assert_eq!(recovered(&mut self.world), Some((count, 0)), "the transactions recovered, and those lost");
+    }
+
+    /// Cuts the power of all nodes, and starts them again.
+    fn cut_power(&mut self) {
+        self.world.nodes().for_each(|node| self.world.crash(node));
+        self.world.nodes().for_each(|node| self.world.start(node));
     }
 
     fn serves(&self, node: NodeId) -> bool {

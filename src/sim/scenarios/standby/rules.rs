@@ -161,7 +161,7 @@ fn a_copy_has_the_stages_whose_commit_or_move_is_in_flight() {
         stage.world.run_ms(200);
         stage.kill(0);
         client.follow(&mut stage, 1);
-        assert_eq!(stage.standby(1).recovered, 1);
+        stage.await_recovered(1, 1);
         if commits {
             client.commit(&mut stage);
         }
@@ -377,7 +377,7 @@ fn a_transaction_survives_a_crash_between_two_steps_of_its_move() {
         });
         stage.kill(0);
         client.follow(&mut stage, 1);
-        assert_eq!(stage.standby(1).recovered, 1);
+        stage.await_recovered(1, 1);
         stage.must(client.conn, unanswered.expect("the move has two steps"));
         client.must_finish(&mut stage);
     }
@@ -388,8 +388,7 @@ fn the_grant_of_a_lost_transaction_does_not_keep_the_voters_from_changing() {
     let mut stage = Stage::auto();
     let mut client = Client::busy(&mut stage, Kind::Tv2);
     client.write(&mut stage, 0);
-    stage.world.nodes().for_each(|node| stage.world.crash(node));
-    stage.world.nodes().for_each(|node| stage.world.start(node));
+    stage.cut_power();
     stage.elect(1);
     stage.await_standby(1);
     assert_eq!(stage.standby(1).lost, 1);
