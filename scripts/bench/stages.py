@@ -30,6 +30,8 @@ ALL_MODES = (
     "katomic.txn.logged.id.prefixes=logged.",
     "katomic.txn.restartable.id.prefixes=restartable.",
 )
+# Leaves the mode `memory` its begin markers. Older releases do not know the setting.
+WITH_MARKERS = (*ALL_MODES, "katomic.txn.restartable.auto=false")
 LOGGED = "--client-prop transactional.id=logged.java"
 # Syncs this slow outweigh everything else, so a commit's latency counts its sequential rounds.
 COUNTING_SYNC_MS = 20
@@ -301,7 +303,7 @@ def every_client(stage: Stage, server: Katomic) -> dict[str, Side]:
 
 
 def librdkafka(stage: Stage) -> None:
-    server, form = stage.katomic(Setup(3, settings=ALL_MODES)), stage.form
+    server, form = stage.katomic(Setup(3, settings=WITH_MARKERS)), stage.form
     for records in (3, 128):
         stage.results.measure(f"3-librdkafka-{records}", workers(server, records), form.rounds, 0.3, form.duration / 2)
     # A producer's first transactions are logged, so the count of entries needs a longer run.
@@ -330,11 +332,11 @@ def send_order_against_kafka(stage: Stage) -> None:
 
 
 def realistic(stage: Stage) -> None:
-    setup, form = Setup(3, settings=ALL_MODES, sync_micros=1000, round_trip_micros=1000, has_http=True), stage.form
+    setup, form = Setup(3, settings=WITH_MARKERS, sync_micros=1000, round_trip_micros=1000, has_http=True), stage.form
     server = stage.katomic(setup)
     stage.warm_up("the driver", server, ["txn --producers 10", f"atomic --http {server.http_address(0)}"], 4)
     stage.results.measure("3-realistic", every_client(stage, server), form.rounds, 0.3, form.duration / 2)
-    slow = stage.katomic(Setup(3, slot=1, settings=ALL_MODES, sync_micros=1000 * COUNTING_SYNC_MS, has_http=True))
+    slow = stage.katomic(Setup(3, slot=1, settings=WITH_MARKERS, sync_micros=1000 * COUNTING_SYNC_MS, has_http=True))
     stage.results.measure("3-rounds", every_client(stage, slow), 1, 0.8, 0.7)
 
 

@@ -13,7 +13,7 @@ from steady import SPREADS
 NAMES = {
     "kafka": "Kafka",
     "ordered": "ordered mode",
-    "memory": "in memory",
+    "memory": "with a begin marker",
     "logged": "logged, in commit order",
     "closed": "without listeners",
     "java": "Java transactions",
@@ -33,7 +33,7 @@ CLIENTS = {
     "deduplicated": "librdkafka, deduplicated",
     "fused": "librdkafka, fused",
     "restartable": "librdkafka, transaction with a restartable id",
-    "memory": "librdkafka, transaction in memory",
+    "memory": "librdkafka, transaction with a begin marker",
     "logged": "librdkafka, logged transaction",
 }
 P50, P99 = "commit_p50_ms", "commit_p99_ms"
@@ -315,7 +315,7 @@ def fan_out(results: Results) -> str:
 
 def readings(results: Results) -> str:
     recovery, sizes = results.get("1-recovery"), results.get("1-flat-sizes")
-    entries = [("3-floor-txn-1", "katomic", "Java (TV2)"), ("3-entries", "memory", "librdkafka (TV1)")]
+    entries = [("3-floor-txn-1", "katomic", "Java (TV2)"), ("3-entries", "memory", "librdkafka with a begin marker")]
     entries.append(("3-entries", "restartable", "librdkafka with a restartable id"))
     found = [
         (f"log entries per transaction of a busy producer, {client}", results.get(row).median(side, "entries_per_txn"))
