@@ -67,9 +67,9 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has lost open transactions with a leader in the last hour"
           description: >-
-            Several nodes failed at once, or the leader had no standby. No committed transaction is lost, but an application that does
-            not repeat an aborted one has lost its records. The leader's log names the transactional ids, with the cause leader_lost or
-            restartable_id_fenced. Check their output. Under `auto` staging, list such applications' ids in katomic.txn.logged.id.prefixes.
+            Several nodes failed at once, the disks were full, or the leader had no standby. No committed transaction is lost, but an
+            application that does not repeat an aborted one has lost its records. The leader's log names the transactional ids, with the
+            cause leader_lost, restartable_id_fenced or disk_full. Check their output. Under `auto` staging, list such applications' ids in katomic.txn.logged.id.prefixes.
       - alert: KatomicProducerStuck
         # The node has already waited 10 s.
         expr: katomic_txn_stuck_producers > 0

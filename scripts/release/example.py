@@ -33,7 +33,7 @@ def check(case: Case) -> None:
         if read(f"{kind}s") != [f"{kind} {n}".encode() for n in range(TRANSACTIONS)]:
             sys.exit(f"example: FAIL the topic {kind}s does not have the committed records")
     entries = int(re.findall(r"\nkatomic_txn_raft_entries_total (\d+)", page(ADMIN, "/metrics") or "")[0])
-    if not 2 * TRANSACTIONS <= entries < 2.2 * TRANSACTIONS:
+    if not TRANSACTIONS <= entries < 1.1 * TRANSACTIONS:
         sys.exit(f"example: FAIL {entries} log entries are not what the README says")
     print(f"example: PASS {TRANSACTIONS} transactions in {entries} log entries")
 
