@@ -106,9 +106,13 @@ class Node:
 
     def metric(self, series: str) -> float:
         """Returns the sum of the series that match a pattern."""
+        return self.metrics(series)[0]
+
+    def metrics(self, *series: str) -> list[float]:
+        """Returns such a sum for each pattern, all from one moment."""
         if (text := page(self.admin, "/metrics")) is None:
             raise Failure(f"node {self.id} has no metrics")
-        return sum(map(float, re.findall(rf"^{series} (\S+)$", text, re.MULTILINE)))
+        return [sum(map(float, re.findall(rf"^{it} (\S+)$", text, re.MULTILINE))) for it in series]
 
     def cli(self, *words: object, **more: Any) -> str:
         return run(self.case.binary, *words, "--bootstrap", self.kafka, **more)
@@ -131,9 +135,9 @@ class Cluster:
             node.ready()
         return self
 
-    def kill(self) -> None:
-        """Kills all nodes at the same moment."""
-        running = [node for node in self.nodes if node.is_up]
+    def kill(self, nodes: Sequence[Node] = ()) -> None:
+        """Kills these nodes, or else all, at the same moment."""
+        running = [node for node in nodes or self.nodes if node.is_up]
         for node in running:
             node.process.child.kill()
         for node in running:
