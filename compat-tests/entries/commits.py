@@ -1,10 +1,13 @@
-"""commits.py CLIENT ADDRESS ID COUNT: commits transactions of one record each."""
+"""commits.py CLIENT ADDRESS ID COUNT: commits transactions of one record each.
+
+The client `confluent-kafka-offsets` also commits an offset in each.
+"""
 
 import asyncio
 import sys
 
 from aiokafka import AIOKafkaProducer
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from kafka import KafkaProducer
 
 
@@ -22,9 +25,12 @@ async def main(client: str, address: str, transactional_id: str, count: int) -> 
         producer = Producer({"bootstrap.servers": address, "transactional.id": transactional_id})
         send = producer.produce
     producer.init_transactions()
-    for _ in range(count):
+    group = Consumer({"group.id": transactional_id, "log_level": 0}).consumer_group_metadata()
+    for number in range(count):
         producer.begin_transaction()
         send("entries", b"value")
+        if client == "confluent-kafka-offsets":
+            producer.send_offsets_to_transaction([TopicPartition("entries", 0, number)], group)
         producer.commit_transaction()
 
 

@@ -1,6 +1,7 @@
 """Counts the log entries of each client's transactions, on default settings, against docs/compatibility.md."""
 
 import json
+import re
 
 from harness import COMPAT, ROOT, Cluster, Node, run, tools
 from pytest import mark, param
@@ -15,6 +16,7 @@ def java(version):
 
 # How the client's row of the table begins, why its transactions are logged, and its command.
 CLIENTS = [
+    ("librdkafka", None, lambda: [tools.python(), "commits.py", "confluent-kafka-offsets"]),
     ("librdkafka", None, lambda: [tools.python(), "commits.py", "confluent-kafka"]),
     ("Java client | 4.4", None, lambda: java("4.4")),
     ("Java client | 3.7", None, lambda: java("3.7")),
@@ -27,13 +29,19 @@ CLIENTS = [
 ]
 
 
+def documented_entries(name, has_offsets):
+    row = next(line for line in (ROOT / "docs/compatibility.md").read_text().splitlines() if f"| {name}" in line)
+    with_offsets, without = re.match(r" (\d+)(?: with offsets, else (\d+))?", row.split("|")[4]).groups()
+    return int(with_offsets if has_offsets or without is None else without)
+
+
 @mark.parametrize("client", [param(it, id=it[0], marks=[mark.long] * (it != CLIENTS[0])) for it in CLIENTS])
 def test_a_transaction_takes_the_documented_entries(client, case):
     (name, reason, command), node = client, Cluster(case).start().await_standby()
-    row = next(line for line in (ROOT / "docs/compatibility.md").read_text().splitlines() if f"| {name}" in line)
-    expected = int(row.split("|")[4].split()[0].rstrip(",;")) * TRANSACTIONS
+    words = command()
+    expected = documented_entries(name, has_offsets="confluent-kafka-offsets" in words) * TRANSACTIONS
     node.cli("topic", "create", "entries")
-    run(*command(), node.kafka, "counted", TRANSACTIONS, cwd=HERE, seconds=300)
+    run(*words, node.kafka, "counted", TRANSACTIONS, cwd=HERE, seconds=300)
     # A producer's first transactions are logged, and so are three more whenever the machine stalls.
     assert expected <= node.metric("katomic_txn_raft_entries_total") <= expected + TRANSACTIONS // 20
     assert json.loads(node.cli("txn", "describe", "counted", "--json"))[0].get("logged") == reason

@@ -34,6 +34,9 @@ def test_every_worker_in_the_manual_is_an_excerpt_of_a_linked_example():
     showing = set()
     for page in ROOT / "README.md", ROOT / "docker/README.md", *(ROOT / "docs").rglob("*.md"):
         text = page.read_text()
+        if page == ROOT / "README.md":
+            # Its demonstration is no worker, and the stage entries-librdkafka runs it.
+            text = re.sub(r"^```python\n.*?^```", "", text, count=1, flags=re.DOTALL | re.MULTILINE)
         for block in filter(CONSUMES.search, re.findall(r"^ *```\w*\n(.*?)^ *```", text, re.DOTALL | re.MULTILINE)):
             linked = [source for source in SOURCES.values() if f"{source})" in text]
             assert any(is_excerpt(textwrap.dedent(block), source) for source in linked), f"{page}:\n{block}"
