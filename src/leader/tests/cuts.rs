@@ -97,3 +97,17 @@ fn one_timer_moves_only_a_few_megabytes_to_the_log() {
         assert_eq!(moves, [2, 4, 6], "in a drain: {is_drain}");
     }
 }
+
+#[test]
+fn a_move_takes_several_steps_if_its_transaction_has_many_keys() {
+    let mut player = leader("memory");
+    for first in [0, 30_000, 60_000] {
+        let ids: Vec<String> = (first..first + 30_000).map(|id| id.to_string()).collect();
+        let batch = sample::batch((0, 0), first, true, 0, &Vec::from_iter(ids.iter().map(String::as_str)));
+        assert_eq!(produce(&mut player, batch), []);
+    }
+    player.leader.begin_drain();
+    let actions = player.leader.handle_timeout(&player.machine, Now { wall_ms: 1_700_000_000_000, mono_ms: 1_000 });
+    let [Action::Propose(_, first)] = &actions[..] else { panic!("one step is proposed") };
+    assert_eq!(first.command.batches().len(), 2);
+}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use super::aborts::AbortCause;
 use super::stage::Stage;
-use super::stage::steps::{Arrival, Steps};
+use super::stage::steps::{Arrival, STEP_KEYS_MAX, Steps};
 use super::stages::StageHandler;
 use super::{Transaction, Transactions};
 use crate::config::limits;
@@ -173,7 +173,7 @@ impl StageHandler<'_> {
             *ticket = self.proposals.propose(cx, command, Purpose::Step(id.clone()));
         }
         while let Some(steps) = stage.place.steps_mut().filter(|steps| steps.is_due(may_overlap)) {
-            let (stamped, waiters) = steps.take(id, stage.producer, self.settings.entry_bytes_max);
+            let (stamped, waiters) = steps.take(id, stage.producer, (self.settings.entry_bytes_max, STEP_KEYS_MAX));
             let Some(mut stamped) = stamped else {
                 steps.after_last(waiters.acks).into_iter().for_each(|(token, response)| cx.reply(token, response));
                 return stage.note_wait(cx.now.mono_ms);

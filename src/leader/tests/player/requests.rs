@@ -202,7 +202,7 @@ impl Player {
     pub fn keys_of(&self, batches: &[(TopicPartition, RecordBatch)]) -> BTreeMap<usize, SentKeys> {
         let of = |(number, (at, batch)): (usize, &(TopicPartition, RecordBatch))| {
             let header = self.machine.topics().get(at.topic)?.settings.dedupe_header.clone()?;
-            let keys = SentKeys::of(batch, (at.topic, &header), 1_000, 1 << 20).expect("real records");
+            let keys = SentKeys::of(batch, (at.topic, &header), 32_768, 4 << 20).expect("real records");
             Some((number, keys?))
         };
         batches.iter().enumerate().filter_map(of).collect()

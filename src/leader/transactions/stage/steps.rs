@@ -32,6 +32,12 @@ pub(in crate::leader) enum Arrival {
 }
 
 impl Arrival {
+    /// Counts its deduplication keys.
+    fn keys(&self) -> usize {
+        let Arrival::Batch(batch) = self else { return 0 };
+        batch.keys.as_ref().map_or(0, |keys| keys.keys.len())
+    }
+
     /// Returns its size in an entry.
     fn size_bytes(&self) -> usize {
         let bytes = match self {
@@ -50,6 +56,9 @@ impl Arrival {
 /// The most steps of one stage in flight. librdkafka sends a Produce for each partition, and they must not take a round
 /// each. Further requests share the next step.
 const IN_FLIGHT_MAX: usize = 8;
+
+/// The most deduplication keys in a step of several batches. The leader looks each up under the sequencer's lock.
+pub(in crate::leader) const STEP_KEYS_MAX: usize = 65_536;
 
 /// Responses that wait for a step.
 type Acks = Vec<(Token, Response)>;
@@ -193,7 +202,7 @@ impl Steps {
         acks
     }
 
-    /// Takes the next step, up to `capacity` bytes, and the responses to send when it is applied.
+    /// Takes the next step, up to `capacity` bytes and `keys_max` keys, and the responses to send when it is applied.
     ///
     /// Returns no step if there is nothing to write. The first one is written even if it is empty, because the response
     /// to EndTxn depends on whether a transaction is open.
@@ -201,7 +210,7 @@ impl Steps {
         &mut self,
         id: &str,
         producer: ProducerIdAndEpoch,
-        mut capacity: usize,
+        (mut capacity, mut keys_max): (usize, usize),
     ) -> (Option<StampedStep>, Waiters) {
         let mut step = TxnStep {
             transactional_id: id.to_owned(),
@@ -217,13 +226,13 @@ impl Steps {
         let (mut offsets, mut acks, mut is_empty) = (Vec::new(), Vec::new(), true);
         let (mut appended, mut parts) = (Vec::new(), Vec::new());
         while let Some(next) = self.waiting.pop_front() {
-            let cost = next.size_bytes();
+            let (cost, keys) = (next.size_bytes(), next.keys());
             // An item larger than the entry size limit gets a step of its own.
-            if cost > capacity && !is_empty {
+            if (cost > capacity || keys > keys_max) && !is_empty {
                 self.waiting.push_front(next);
                 break;
             }
-            capacity = capacity.saturating_sub(cost);
+            (capacity, keys_max) = (capacity.saturating_sub(cost), keys_max.saturating_sub(keys));
             is_empty &= cost == 0;
             match next {
                 Arrival::Partition(at) => step.partitions.push(at),

@@ -113,7 +113,8 @@ impl Transactions {
                     return false;
                 }
                 let name = cx.machine.transactions().stage_name(id).unwrap_or_default();
-                let step = streamed.unsent.take(id, stage.producer, usize::MAX).0.expect("no step was proposed");
+                let step =
+                    streamed.unsent.take(id, stage.producer, (usize::MAX, usize::MAX)).0.expect("no step was proposed");
                 streamed.number = stream.send(StandbyChange::Add(id.clone(), name, step));
                 stream.awaited.push_back((streamed.number, id.clone()));
                 (stream.bytes, streamed.bytes) = (stream.bytes + bytes, streamed.bytes + bytes);
