@@ -1,4 +1,4 @@
-//! The walk's writers that commit in one round: atomic requests, a restartable id, and a fused worker.
+//! The walk's writers that commit in one round: atomic requests, a librdkafka worker, and a fused worker.
 //!
 //! Like the transactional producer, each writes one record to every partition. The last two also commit the record's
 //! number as their group's offset, which tells them the outcome after a failure.
@@ -21,8 +21,7 @@ use crate::transactions::txn_commit_of;
 use crate::{atomic, members, producing};
 
 /// What a node needs for these writers, apart from the listener's address.
-pub const SETTINGS: &str = "--set outbox.fused.enabled=true --set katomic.txn.restartable.id.prefixes=restartable \
-     --set listener.name.http-proxy.katomic.http.login=false";
+pub const SETTINGS: &str = "--set outbox.fused.enabled=true --set listener.name.http-proxy.katomic.http.login=false";
 
 /// The topic of the groups' offsets. No walk deletes it.
 const SOURCE: &str = "in";
