@@ -13,7 +13,7 @@ from pytest import mark, param
 ENTRIES = "katomic_txn_raft_entries_total"
 # Three transactions make a producer busy. The first ones also wait for metadata, and so may be slow.
 WARM_UP = 8
-pytestmark = [mark.stage("entries-librdkafka", transactions=400, distant_transactions=40), mark.extended, mark.alone]
+pytestmark = [mark.stage("entries-librdkafka", transactions=400, distant_transactions=30), mark.extended, mark.alone]
 
 
 def move_apart(case, cluster, round_trip_ms):

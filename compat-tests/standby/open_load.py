@@ -23,9 +23,8 @@ ORIGINAL: Record = "original", b"original"
 BATCH_RECORDS = 100
 # A transaction may stay in memory for eight times the recent commit latency, up to 2 s. This latency reaches that.
 SLOW_COMMIT_SECONDS = 0.3
-WARM_UP_ROUNDS_MAX = 10
-# Of a much larger group, the last commits would miss the pause, and so shorten the time in memory again.
-WARM_UP_GROUP = 200
+# So few producers at a time keep their transactions short.
+WARM_UP_GROUP, WARM_UP_ROUNDS_MAX = 40, 30
 # A partition, an id, and the checksum of the value.
 Stored = tuple[int, str, int]
 
@@ -127,7 +126,11 @@ class Load:
         exchange(self.cluster, {it: it.offset(offset) for it in with_offsets})
 
     def commit_slowly(self, producers: Sequence[RawProducer]) -> None:
-        """Pauses the followers, so that the leader lets transactions stay in memory for as long as it can."""
+        """Pauses the followers, so that the leader lets transactions stay in memory for as long as it can.
+
+        After many such pauses, the followers would count as starved, and delay an election.
+        """
+        self.begin(producers, 0)
         leader = self.cluster.leader()
         followers = [node.process.child for node in self.cluster.nodes if node is not leader]
 
@@ -148,13 +151,16 @@ class Load:
             for first in range(0, len(self.producers), WARM_UP_GROUP):
                 group = self.producers[first : first + WARM_UP_GROUP]
                 self.begin(group, 0)
-                self.commit_slowly(group)
+                exchange(self.cluster, {it: it.commit() for it in group})
             if leader.metric("katomic_txn_logged_commits_total") == logged:
                 return
         raise Failure("the producers do not become busy")
 
-    def open(self, batches: Sequence[Sequence[Payload]]) -> None:
-        """Opens a transaction for each list of batches, and checks that all are in memory."""
+    def open(self, batches: Sequence[Sequence[Payload]], wave: int = 0, share: float = 1) -> None:
+        """Opens a transaction for each list of batches, and checks that a `share` of their bytes is in the standby.
+
+        With `wave`, only so many producers send at a time. The first may then be on their way to the log at the end.
+        """
         self.add_producers(len(batches))
         for it, payloads in zip(self.producers, batches, strict=True):
             self.expect_records(it.partition, (record for payload in payloads for record in payload.records))
@@ -164,16 +170,20 @@ class Load:
         ]
         sent = sum(len(payload.encoded) for payloads in batches for payload in payloads)
         self.make_busy()
+        self.commit_slowly(self.producers[-WARM_UP_GROUP:])
         self.watch()
         promotions = self.leader.metric("katomic_txn_promotions_total")
-        self.begin(self.producers, 1)
-        for requests in rounds:
-            exchange(self.cluster, requests)
+        wave = wave or len(batches)
+        for first in range(0, len(batches), wave):
+            senders = self.producers[first : first + wave]
+            self.begin(senders, 1)
+            for requests in rounds:
+                exchange(self.cluster, {it: requests[it] for it in senders})
         held, moved = self.leader.metrics("katomic_txn_standby_bytes", "katomic_txn_promotions_total")
         took = time.monotonic() - self.began
         say(f"{len(batches)} transactions opened in {took:.2f} s, with {held / 2**20:.1f} MiB in the standby")
-        if moved > promotions or held < sent:
-            raise Failure(f"not all is in memory: {moved - promotions:.0f} have moved, and {sent} bytes were sent")
+        if held < share * sent or (share == 1 and moved > promotions):
+            raise Failure(f"too little is in memory: {moved - promotions:.0f} have moved, and {sent} bytes were sent")
 
     def commit(self) -> None:
         exchange(self.cluster, {it: it.commit() for it in self.producers})

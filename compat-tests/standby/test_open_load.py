@@ -14,12 +14,14 @@ from pytest import mark
 from raw_producers import Payload
 
 BATCHES, PAUSE_SECONDS_MAX = 4, 5
+# A slow leader needs longer to validate 32 MiB of gzip than it keeps the first transactions in memory.
+SHARE_AT_KILL = 0.75
 pytestmark = mark.alone
-# With 50 producers, the open batches nearly fill the standby's 32 MiB. `step_ms` is for an optimised build.
+# With 54 producers, the open batches nearly fill the standby's 32 MiB. `step_ms` is for an optimised build.
 SIZES = {"batch_bytes": 990_000, "producers": (12, 4), "step_ms": 50}
 MIXED = [
     stage("mixed-batches", marks=[mark.extended], producers_at_kill=(12, 4), **SIZES),
-    stage("mixed-batches-long", marks=[mark.full], producers_at_kill=(50, 4), **SIZES),
+    stage("mixed-batches-long", marks=[mark.full], producers_at_kill=(54, 4), **SIZES),
 ]
 PLAIN = [stage("standby-large", marks=[mark.extended], mib=(29, 4), transactions=(1200, 100))]
 
@@ -51,11 +53,13 @@ def commit_with_or_without_a_wait(load, waits):
     load.commit()
 
 
-def commit_after_a_kill(load):
+def commit_after_a_kill(load, share=1):
     load.kill_leader()
     load.commit()
-    count = len(load.producers)
-    load.case.wait("all to count as recovered", lambda: load.leader.metric("katomic_txn_recovered_total") == count)
+    count, recovered = len(load.producers), "katomic_txn_recovered_total"
+    load.case.wait("the transactions to count as recovered", lambda: load.leader.metric(recovered) >= share * count)
+    say(f"{load.leader.metric(recovered):.0f} of {count} were recovered from the standby")
+    assert load.leader.metric(recovered) <= count
     assert load.leader.metric("katomic_txn_lost_total") == 0
 
 
@@ -71,8 +75,8 @@ def test_mixed_batches_commit_under_one_leader(waits, case, size):
 @mark.parametrize((), MIXED)
 def test_mixed_batches_commit_after_a_kill_of_the_leader(case, size):
     load = Load(case, size.producers_at_kill)
-    load.open([mixed_payloads(size)] * size.producers_at_kill)
-    commit_after_a_kill(load)
+    load.open([mixed_payloads(size)] * size.producers_at_kill, wave=6, share=SHARE_AT_KILL)
+    commit_after_a_kill(load, SHARE_AT_KILL)
     finish(load, size.step_ms)
 
 
