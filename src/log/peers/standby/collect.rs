@@ -5,12 +5,12 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::{RECONNECT_AFTER, TICK, connect};
@@ -32,18 +32,23 @@ const REPORTS_POLL: Duration = Duration::from_millis(2);
 
 /// Returns the stages of the furthest standby of a majority. Returns None if too few voters have one, or answer.
 pub(super) async fn collect(peers: &Arc<Peers>, sequencer: &Arc<Sequencer>, due: &Collection) -> Option<Collected> {
-    let progress = Mutex::new(Instant::now());
-    let asked = due.voters.iter().map(|id| ask_until_answered(peers, sequencer, (*id, due.of), &progress));
+    // The ticks since anything was received. A pause of this process counts as one, because an answer may be waiting.
+    let idle_ticks = AtomicU32::new(0);
+    let asked = due.voters.iter().map(|id| ask_until_answered(peers, sequencer, (*id, due.of), &idle_ticks));
     let mut answers: FuturesUnordered<_> = asked.collect();
     let (mut missing, mut furthest) = (due.voters.len() / 2 + 1, Standby::default());
     while missing > 0 {
-        if answers.len() < missing || progress.lock().elapsed() >= STALLED_AFTER {
+        if answers.len() < missing || TICK * idle_ticks.load(Ordering::Relaxed) >= STALLED_AFTER {
             tracing::warn!(term = due.of.0, missing, unanswered = answers.len(), "the standby cannot be collected");
             return None;
         }
-        if let Ok(Some(Some(standby))) = timeout(TICK, answers.next()).await {
-            missing -= 1;
-            furthest = std::cmp::max_by_key(furthest, standby, |standby| standby.number);
+        match timeout(TICK, answers.next()).await {
+            Ok(Some(Some(standby))) => {
+                missing -= 1;
+                furthest = std::cmp::max_by_key(furthest, standby, |standby| standby.number);
+            }
+            Ok(_) => {}
+            Err(_) => _ = idle_ticks.fetch_add(1, Ordering::Relaxed),
         }
     }
     let (rebuilding, ids) = (sequencer.clone(), due.ids.clone());
@@ -81,7 +86,7 @@ async fn ask_until_answered(
     peers: &Arc<Peers>,
     sequencer: &Sequencer,
     (id, term): (u64, Term),
-    progress: &Mutex<Instant>,
+    idle_ticks: &AtomicU32,
 ) -> Option<Standby> {
     if id == peers.identity.node_id {
         // A leader's own vote is durable.
@@ -89,7 +94,7 @@ async fn ask_until_answered(
         return spawn_blocking(move || Standby::decode(Bytes::from(copy.concat()))).await.ok()?.ok();
     }
     loop {
-        match ask(peers, (id, term), progress).await {
+        match ask(peers, (id, term), idle_ticks).await {
             Ok(answer) => return answer,
             Err(error) => tracing::debug!(node = id, %error, "a voter has not sent its standby yet"),
         }
@@ -97,7 +102,7 @@ async fn ask_until_answered(
     }
 }
 
-async fn ask(peers: &Arc<Peers>, (id, term): (u64, Term), progress: &Mutex<Instant>) -> io::Result<Option<Standby>> {
+async fn ask(peers: &Arc<Peers>, (id, term): (u64, Term), idle_ticks: &AtomicU32) -> io::Result<Option<Standby>> {
     let mut link = connect(peers, id).await?;
     link.send(STANDBY_COLLECT, &[head(term, 0)]).await?;
     let mut received = 0;
@@ -107,14 +112,14 @@ async fn ask(peers: &Arc<Peers>, (id, term): (u64, Term), progress: &Mutex<Insta
             break frame?;
         }
         if std::mem::replace(&mut received, link.buffered_bytes()) < received {
-            *progress.lock() = Instant::now();
+            idle_ticks.store(0, Ordering::Relaxed);
         }
     };
     if frame.kind == STANDBY_NONE {
         return Ok(None);
     }
     expect(&frame, STANDBY_COPY)?;
+    idle_ticks.store(0, Ordering::Relaxed);
     let standby = spawn_blocking(move || Standby::decode(frame.body)).await?.map_err(io::Error::other)?;
-    *progress.lock() = Instant::now();
     Ok(Some(standby).filter(|standby| standby.term == term))
 }

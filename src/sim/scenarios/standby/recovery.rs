@@ -6,7 +6,9 @@ use super::*;
 #[test]
 fn a_pause_of_the_new_leader_during_the_collection_aborts_nothing() {
     // Raft then refuses the step of the open transaction, or the entry that revokes an idle producer's grant.
-    for (kind, is_open) in KINDS.into_iter().flat_map(|kind| [(kind, true), (kind, false)]) {
+    // The longest pause exceeds the time after which a collection without progress is given up.
+    let cases = |kind| [(kind, true, 1_100), (kind, false, 1_100), (kind, true, 3_000)];
+    for (kind, is_open, pause_ms) in KINDS.into_iter().flat_map(cases) {
         let mut stage = Stage::auto();
         let mut client = Client::busy(&mut stage, kind);
         if is_open {
@@ -16,9 +18,9 @@ fn a_pause_of_the_new_leader_during_the_collection_aborts_nothing() {
         stage.hold_lane(Lane::Collection, 1, &[2]);
         stage.elect_unserved(1);
         stage.world.run_ms(100);
-        stage.fault(Fault::Pause(1, 1_100));
+        stage.fault(Fault::Pause(1, pause_ms));
         stage.free_lane(Lane::Collection);
-        stage.world.run_ms(1_050);
+        stage.world.run_ms(pause_ms - 50);
         stage.hold_lane(Lane::Heartbeats, 2, &[1]);
         stage.world.run_ms(100);
         stage.free_lane(Lane::Heartbeats);
