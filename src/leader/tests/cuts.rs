@@ -84,9 +84,9 @@ fn one_timer_moves_only_a_few_megabytes_to_the_log() {
     for (is_drain, from_ms) in [(false, 1_100), (true, 1_000)] {
         let mut player = Player::new();
         player.play("quietly staging auto; restart; apply all; topic a 1");
-        (0..6).for_each(|id| _ = player.play(&format!("quietly init t{id}; apply all; busy t{id}")));
-        let body = "x".repeat(3 << 20);
-        (0..6).for_each(|id| _ = player.play(&format!("quietly produce t{id} {id}/3 a-0:0+1={body}")));
+        (0..12).for_each(|id| _ = player.play(&format!("quietly init t{id}; apply all; busy t{id}")));
+        let body = "x".repeat(900_000);
+        (0..12).for_each(|id| _ = player.play(&format!("quietly produce t{id} {id}/3 a-0:0+1={body}")));
         if is_drain {
             player.leader.begin_drain();
         }
@@ -94,20 +94,20 @@ fn one_timer_moves_only_a_few_megabytes_to_the_log() {
             player.leader.handle_timeout(&player.machine, Now { wall_ms: 1_700_000_000_000, mono_ms: from_ms + ms });
             player.leader.staging_stats().moves
         });
-        assert_eq!(moves, [2, 4, 6], "in a drain: {is_drain}");
+        assert_eq!(moves, [5, 10, 12], "in a drain: {is_drain}");
     }
 }
 
 #[test]
 fn a_move_takes_several_steps_if_its_transaction_has_many_keys() {
     let mut player = leader("memory");
-    for first in [0, 30_000, 60_000] {
-        let ids: Vec<String> = (first..first + 30_000).map(|id| id.to_string()).collect();
+    for first in [0, 20_000, 40_000, 60_000] {
+        let ids: Vec<String> = (first..first + 20_000).map(|id| id.to_string()).collect();
         let batch = sample::batch((0, 0), first, true, 0, &Vec::from_iter(ids.iter().map(String::as_str)));
         assert_eq!(produce(&mut player, batch), []);
     }
     player.leader.begin_drain();
     let actions = player.leader.handle_timeout(&player.machine, Now { wall_ms: 1_700_000_000_000, mono_ms: 1_000 });
     let [Action::Propose(_, first)] = &actions[..] else { panic!("one step is proposed") };
-    assert_eq!(first.command.batches().len(), 2);
+    assert_eq!(first.command.batches().len(), 3);
 }
