@@ -68,7 +68,7 @@ pub(super) struct Proposals {
     last_ticket: u64,
     last_stamp: u64,
     in_flight: BTreeMap<Ticket, Purpose>,
-    /// The caller [cuts](cuts) the batches of each proposal. Otherwise that happens here.
+    /// The caller [cuts] the batches of each proposal. Otherwise that happens here.
     pub leaves_cuts: bool,
 }
 
