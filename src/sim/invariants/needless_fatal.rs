@@ -16,7 +16,7 @@ pub fn fatal(oracle: &Oracle, (id, is_librdkafka): (&str, bool), born: Option<Pr
     let has_offsets = || oracle.txns.iter().any(|txn| *txn.id == *id && txn.offsets.is_some());
     assert!(
         (id.starts_with(RESTARTABLE) || is_librdkafka && has_offsets()) && is_fence && has_new_leader,
-        "needless fatal: {id}, which nobody has taken over from {born:?}, was told {told}"
+        "needless fatal: {id}, which no producer has taken over from {born:?}, was told {told}"
     );
     true
 }
