@@ -83,8 +83,8 @@ class Katomic(Server):
         return (self.cluster.follower() if behind_leader else self.cluster.leader()).http
 
     def metric_sums(self, *series: str) -> list[float]:
-        """Returns, for each pattern, the sum of the matching series over all nodes."""
-        return [sum(node.metric(pattern) for node in self.cluster.nodes) for pattern in series]
+        """Returns, for each pattern, the sum of the matching series over all nodes. Each node is read once."""
+        return [sum(values) for values in zip(*(node.metrics(*series) for node in self.cluster.nodes), strict=True)]
 
     def counters(self) -> dict[str, float]:
         series = {
