@@ -115,9 +115,15 @@ fn the_status_page_shows_null_for_entry_offsets_that_are_no_longer_in_memory() {
         }
         written(29) == json!([[1, null, null]])
     });
-    let seen = entries(&broker, "q=transaction");
-    let written = [0, 1].map(|row| columns(&seen["rows"][row]["partitions"], &WRITTEN[1..]));
-    assert_eq!(written, [json!([[8, 8, 15]]), json!([[8, null, null]])], "the producer's state has the last one");
+    // Batches leave the tails in the order in which they were written, and large partitions are written first.
+    until("the transactions have left the tail", || {
+        client.produce(&topic, batch(NO_PID, -1, &[&value]));
+        let seen = entries(&broker, "q=transaction");
+        let [last, first] = [0, 1].map(|row| columns(&seen["rows"][row]["partitions"], &WRITTEN[1..]));
+        assert_eq!(last, json!([[8, 8, 15]]), "the producer's state has the last one");
+        assert!([json!([[8, 0, 7]]), json!([[8, null, null]])].contains(&first), "{first}");
+        first == json!([[8, null, null]])
+    });
 }
 
 #[test]
