@@ -53,7 +53,13 @@ pub async fn status(State(state): State<AdminState>) -> Reply {
 
 /// Returns the status of the cluster and its members, including maintenance.
 pub(super) async fn overview(rooms: &Modules) -> Value {
-    let (overview, (reached, store)) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
+    let (mut overview, (reached, store)) = tokio::join!(rooms.log.overview(), rooms.log.probe(|_| true, PROBE_WITHIN));
+    let is_silent = |id: &u64| !reached.contains_key(id) && !store.stopped.contains(id);
+    if overview.members.iter().any(|member| member.in_sync && is_silent(&member.node_id)) {
+        // The leader has had the time of the probe to miss that member.
+        overview = rooms.log.overview().await;
+    }
+    overview.members.iter_mut().for_each(|member| member.in_sync &= !store.stopped.contains(&member.node_id));
     let is_from_leader = overview.leader == Some(overview.seen_by);
     let mut value = serde_json::to_value(overview).unwrap_or_else(|error| json!({ "error": error.to_string() }));
     let levels = rooms.log.feature_levels();
@@ -68,7 +74,8 @@ pub(super) async fn overview(rooms: &Modules) -> Value {
         member["maintenance_status"] = maintenance_status(own);
         let answer = member["node_id"].as_u64().and_then(|id| reached.get(&id));
         // A member that is in sync with the leader is up, even if the probe did not reach it.
-        member["is_down"] = json!(answer.is_none() && !(is_from_leader && member["in_sync"] == true));
+        let has_stopped = store.stopped.iter().any(|id| member["node_id"] == *id);
+        member["is_down"] = json!(has_stopped || (answer.is_none() && !(is_from_leader && member["in_sync"] == true)));
         member["disk"] = json!(answer);
         let reads = store.reads.iter().find(|reads| member["node_id"] == reads.node_id);
         member["unfit"] = member["node_id"].as_u64().map_or(Value::Null, |id| fitness::of_node(&store, id));
@@ -125,7 +132,7 @@ pub async fn end_maintenance(State(state): State<AdminState>, Path(id): Path<u64
     change(&state, Change::Maintain { id, begins: false }).await
 }
 
-/// `POST /v1/cluster/transfer_leadership`. Without a body, the target is the most up-to-date follower.
+/// `POST /v1/cluster/transfer_leadership`. Without a body, the target is the best follower.
 pub async fn transfer(State(state): State<AdminState>, body: bytes::Bytes) -> Reply {
     let target = if body.is_empty() { Ok(Target::default()) } else { serde_json::from_slice::<Target>(&body) };
     match target {

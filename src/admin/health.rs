@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::cluster::{log, maintenance_status, refused, store_status};
@@ -34,6 +35,9 @@ fn status(state: &AdminState) -> Option<LogStatus> {
 /// of service would also stop the reads and the deletions that free space, and overload would take out every node.
 pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>) {
     let (code, word) = match status(&state) {
+        _ if state.rooms.get().is_some_and(|rooms| rooms.log.is_stopping()) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "stopping")
+        }
         Some(status) if status.leader_there().is_none() => (StatusCode::SERVICE_UNAVAILABLE, "no leader"),
         Some(status) if status.caught_up => (StatusCode::OK, "ready"),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "catching up"),
@@ -49,6 +53,26 @@ pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>)
     (code, Json(answer))
 }
 
+/// The parameters of `/v1/status/ready`.
+#[derive(Deserialize)]
+pub(super) struct Readiness {
+    /// Also fail on a follower that has been out of sync for seconds. A disruption budget counts only readiness.
+    #[serde(default)]
+    in_sync: bool,
+}
+
+/// `/v1/status/ready` with its parameters. Load alone cannot fail a majority, because a leader commits only what a
+/// majority has.
+pub(super) async fn ready_as(state: State<AdminState>, Query(wanted): Query<Readiness>) -> (StatusCode, Json<Value>) {
+    let lags = state.rooms.get().is_some_and(|rooms| !rooms.log.is_current());
+    let (code, mut answer) = ready(state).await;
+    if code == StatusCode::OK && wanted.in_sync && lags {
+        answer["status"] = json!("out of sync");
+        return (StatusCode::SERVICE_UNAVAILABLE, answer);
+    }
+    (code, answer)
+}
+
 /// `/v1/status/live`
 pub async fn live() -> Json<Value> {
     Json(json!({ "status": "live" }))
@@ -62,11 +86,13 @@ pub async fn overview(State(state): State<AdminState>) -> Json<Value> {
         reasons.push("segments_damaged");
     }
     reasons.extend(state.rooms.get().and_then(|rooms| super::link::problem(&rooms.log)).map(|(reason, _)| reason));
-    let status = status(&state).unwrap_or_default();
-    let (disks, store) = match state.rooms.get() {
-        Some(rooms) => probe(&rooms.log, &status).await,
+    let (mut disks, store) = match state.rooms.get() {
+        Some(rooms) => probe(&rooms.log, &rooms.log.status()).await,
         None => Default::default(),
     };
+    let mut status = status(&state).unwrap_or_default();
+    status.members.iter_mut().for_each(|member| member.in_sync &= !store.stopped.contains(&member.node_id));
+    disks.retain(|id, _| !store.stopped.contains(id));
     let mut health = health(&status, partitions, &disks);
     reasons.extend(store.problems().into_iter().map(|(reason, _)| reason));
     reasons.extend(fitness::reasons(&store));
@@ -88,7 +114,7 @@ async fn probe(log: &Log, status: &LogStatus) -> (Reached, StoreReport) {
     let ((mut reached, mut report), (others, of_others)) =
         tokio::join!(log.probe(in_sync, within), log.probe(|id| !in_sync(id), PROBE_OTHERS_WITHIN));
     reached.extend(others);
-    report.merge(StoreReport { unfit: of_others.unfit, ..StoreReport::default() });
+    report.merge(StoreReport { unfit: of_others.unfit, stopped: of_others.stopped, ..StoreReport::default() });
     (reached, report)
 }
 

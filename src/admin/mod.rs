@@ -4,7 +4,7 @@
 //! | path | returns |
 //! |---|---|
 //! | `/metrics`, `/public_metrics` | Prometheus text, the same for both |
-//! | `/v1/status/ready` | 200 when this node has caught up and knows a leader, else 503 |
+//! | `/v1/status/ready` | 200 when this node has caught up and knows a leader, else 503; takes `?in_sync=true` |
 //! | `/v1/status/live` | 200 while the process runs |
 //! | `/v1/cluster/status`, `/v1/cluster/nodes`, `/v1/cluster/transfer_leadership` | see [`cluster`] |
 //! | `/v1/brokers/{id}/decommission`, `/v1/brokers/{id}/maintenance` | see [`cluster`] |
@@ -119,7 +119,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/config/log_level/{module}", put(loggers::set))
         .route("/metrics", get(metrics::page))
         .route("/public_metrics", get(metrics::page))
-        .route("/v1/status/ready", get(health::ready))
+        .route("/v1/status/ready", get(health::ready_as))
         .route("/v1/status/live", get(health::live))
         .route("/v1/cluster/health_overview", get(health::overview))
         .route("/v1/brokers", get(health::brokers))

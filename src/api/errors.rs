@@ -3,6 +3,8 @@
 //! The code for a refusal depends on the API, the version and the client. Each code is chosen for how that client
 //! reacts to it, even where another code would describe the cause better. See `docs/protocol.md` for transactions.
 
+use std::cell::Cell;
+
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::{self as m, ApiKey};
 use kafka_protocol::protocol::StrBytes;
@@ -31,7 +33,20 @@ pub fn code(refusal: Refusal, api: ApiKey, version: i16, caller: &Caller) -> i16
 pub fn told(error: E, api: ApiKey) -> i16 {
     metrics::count_error(api, error);
     spans::note_error(error.code());
+    if matches!(error, E::NotLeaderOrFollower | E::NotCoordinator | E::FencedLeaderEpoch) {
+        SAID_WRONG_NODE.set(true);
+    }
     error.code()
+}
+
+thread_local! {
+    static SAID_WRONG_NODE: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Runs one synchronous step of a request. Returns also whether it has told the client to ask another node.
+pub(super) fn notes_wrong_node<T>(serve: impl FnOnce() -> T) -> (T, bool) {
+    SAID_WRONG_NODE.set(false);
+    (serve(), SAID_WRONG_NODE.get())
 }
 
 /// Returns the message for an error of which the handler knows only the code. It names no resource, so a denial reveals
@@ -44,7 +59,7 @@ pub(super) fn reason(code: i16) -> Option<StrBytes> {
         E::TransactionalIdAuthorizationFailed => "The transactional id is missing, or the ACLs deny its use.",
         E::IllegalSaslState => "No SASL handshake has begun a login on this connection.",
         E::NotLeaderOrFollower | E::NotCoordinator | E::NotController => "This node does not serve as the leader.",
-        E::CoordinatorNotAvailable => "No leader is known, or the leader's disk is full.",
+        E::CoordinatorNotAvailable => "No leader is known, or the leader or too many followers have a full disk.",
         E::CoordinatorLoadInProgress => "The leader is new or overloaded, or the group is not ready yet.",
         E::NotEnoughReplicas => "The leader cannot take the write yet, and has stored nothing.",
         E::KafkaStorageError => "The leader is overloaded, or cannot use its storage.",

@@ -16,6 +16,8 @@ pub(crate) enum ErrorKind {
     Denied,
     /// The broker has an API only in versions whose responses cannot be checked.
     TooOld,
+    /// The node has had no leader for longer than an election takes.
+    NoLeader,
     /// Any other failure, such as a lost connection. A retry may succeed.
     Other,
 }

@@ -40,6 +40,10 @@ const CHECKED_BYTES_MAX: usize = 32 << 20;
 /// A response that arrives more slowly than this counts as lost.
 const BYTES_PER_SECOND_MIN: usize = 16 << 10;
 
+/// What a node means that refuses ApiVersions with LEADER_NOT_AVAILABLE.
+const NO_LEADER: &str = "the cluster has no leader, or this node cannot reach it: a majority of the voters is down or cut \
+                         off; see `katomic cluster status`";
+
 /// How a client connects.
 #[derive(Clone, Debug)]
 pub(crate) struct Options {
@@ -97,12 +101,13 @@ impl Client {
     /// Connects to the first broker in a comma-separated list that responds.
     ///
     /// # Errors
-    /// If none responds. The message is about the last one.
+    /// If none responds. The message is about the first one that has no leader, or else about the last one.
     pub(crate) fn connect_with(bootstrap: &str, options: &Arc<Options>) -> Result<Self, Error> {
         let mut last = Error::refused("address", "none was given");
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
             match Self::open(address, options) {
                 Ok(client) => return Ok(client),
+                Err(_) if last.kind() == ErrorKind::NoLeader => {}
                 Err(error) => last = error.within(format!("the broker at {address}")),
             }
         }
@@ -150,6 +155,9 @@ impl Client {
         let (address, served) = (address.to_owned(), [(ApiKey::ApiVersions as i16, (0, 3))].into());
         let mut client = Self { options, stream, renew_at: None, address, served, next: 0, answered: 0 };
         let response = client.ask(&request, version)?;
+        if response.error_code == ResponseError::LeaderNotAvailable.code() {
+            return Err(Error::new(ErrorKind::NoLeader, NO_LEADER.to_owned()));
+        }
         check(response.error_code, None)?;
         client.served =
             response.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect_tree();

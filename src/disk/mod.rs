@@ -26,6 +26,7 @@ mod watched;
 pub(crate) use directory::create_synced;
 pub use faulty::FaultyDisk;
 pub use priority::run_first;
+pub(crate) use priority::runs_first;
 pub use real::{DirLock, RealDisk, lock_dir, raise_open_files};
 pub(crate) use watched::OpenCalls;
 

@@ -15,9 +15,22 @@ pub fn run_first() {
     static LOGGED: Once = Once::new();
     if let Err(error) = set_realtime() {
         LOGGED.call_once(|| {
-            tracing::info!(%error, "no real-time priority: writes can be delayed when all cores are busy");
+            let remedy = "give the process an RLIMIT_RTPRIO of 1, or CAP_SYS_NICE as an effective capability";
+            tracing::warn!(%error, remedy, "katomic.threads.realtime has no effect: no real-time priority is allowed");
         });
     }
+}
+
+/// Returns whether the calling thread has the priority that [`run_first`] gives.
+#[cfg(target_os = "linux")]
+pub(crate) fn runs_first() -> bool {
+    // SAFETY: the call takes no pointer; 0 is the calling thread.
+    unsafe { libc::sched_getscheduler(0) == libc::SCHED_RR | libc::SCHED_RESET_ON_FORK }
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn runs_first() -> bool {
+    false
 }
 
 #[cfg(target_os = "linux")]

@@ -96,7 +96,7 @@ async fn try_once(session: &mut Session, frame: &Bytes) -> WireResponse {
 
 /// Tries until there is a response for the client.
 pub(super) async fn decide(session: &mut Session, frame: &Bytes, has_key: bool) -> WireResponse {
-    let (tries, mut is_in_doubt) = (Tries::new(), false);
+    let (tries, mut is_in_doubt) = (Tries::of(session), false);
     loop {
         match judge(try_once(session, frame).await, has_key, &mut is_in_doubt) {
             Ok(response) => return response,

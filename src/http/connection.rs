@@ -80,19 +80,29 @@ pub(super) async fn serve(
 ) {
     // It fails only if the client is gone already.
     let _ = socket.set_nodelay(true);
+    let releases = node.api.get().map(|api| api.log.client_releases());
+    let end = end_of(stop, releases);
     let client = |certificate| Arc::new(Client::new(listener.clone(), node, peer, certificate));
-    let Some(tls) = &listener.tls else { return exchange(socket, client(None), stop).await };
+    let Some(tls) = &listener.tls else { return exchange(socket, client(None), end).await };
     match timeout(HEAD_WITHIN, tls.accept(socket)).await {
-        Ok(Ok((stream, principal))) => exchange(stream, client(principal), stop).await,
+        Ok(Ok((stream, principal))) => exchange(stream, client(principal), end).await,
         Ok(Err(error)) => tls.report(&peer, &error),
         Err(_) => {}
+    }
+}
+
+/// Completes when the node stops, or sends all its clients away.
+async fn end_of(mut stop: watch::Receiver<bool>, releases: Option<watch::Receiver<()>>) {
+    tokio::select! {
+        _ = stop.wait_for(|stop| *stop) => {}
+        Some(()) = async { releases?.changed().await.ok() } => {}
     }
 }
 
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + 'static,
     client: Arc<Client>,
-    mut stop: watch::Receiver<bool>,
+    end: impl Future<Output = ()>,
 ) {
     let phase = Arc::new(Mutex::new(Phase::Idle(Instant::now())));
     let (reader, writer) = tokio::io::split(stream);
@@ -116,7 +126,7 @@ async fn exchange(
             // hyper has answered a malformed request itself.
             _ = connection.as_mut() => {}
             () = overdue(&phase) => return,
-            () = async { drop(stop.wait_for(|stop| *stop).await) } => {
+            () = end => {
                 connection.as_mut().graceful_shutdown();
                 return drop(connection.await);
             }

@@ -29,7 +29,7 @@ async fn ask<R: Request>(
     (request, version): (R, i16),
     code: fn(&R::Response) -> i16,
 ) -> Result<R::Response, Failure> {
-    let (frame, tries) = (session.frame(&request, version), Tries::new());
+    let (frame, tries) = (session.frame(&request, version), Tries::of(session));
     loop {
         match session.ask::<R>(&frame).await.map(|it| (E::try_from_code(code(&it)), it)) {
             Ok((None, response)) => return Ok(response),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::header::ALLOW;
+use hyper::header::{ALLOW, CONNECTION, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{Method, Request, Response, StatusCode};
 use metrics::{counter, histogram};
@@ -33,9 +33,10 @@ pub(super) struct Shared {
 impl Shared {
     fn ready(&self) -> Result<Reply, Failure> {
         let is_led = self.api.get().is_some_and(|api| api.log.is_caught_up() && api.log.is_led());
-        let is_ready = is_led && self.registry.as_deref().is_none_or(Registry::is_loaded);
+        let is_stopping = self.api.get().is_some_and(|api| api.log.is_stopping());
+        let is_ready = is_led && !is_stopping && self.registry.as_deref().is_none_or(Registry::is_loaded);
         let ready = is_ready.then(|| reply::json(StatusCode::OK, &json!({ "status": "ready" })));
-        ready.ok_or_else(|| Failure::unavailable("this node is starting, catches up or has no leader"))
+        ready.ok_or_else(|| Failure::unavailable("this node is starting or stopping, catches up or has no leader"))
     }
 }
 
@@ -59,7 +60,7 @@ impl Client {
 
     /// Waits until this node knows the cluster's users and logins.
     async fn current_api(&self) -> Result<&Api, Failure> {
-        let tries = Tries::new();
+        let tries = Tries::new(self.node.api.get());
         loop {
             match self.node.api.get().filter(|api| api.log.is_current()) {
                 Some(api) => return Ok(api),
@@ -128,7 +129,7 @@ impl<'a> Route<'a> {
 /// Answers one request, and counts it.
 pub(super) async fn respond(client: &Client, peer: &Peer, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let (began, (head, content), mut share) = (Instant::now(), request.into_parts(), None);
-    let (label, reply) = match client.node.registry.as_ref().filter(|_| client.listener.service == REGISTRY) {
+    let (label, mut reply) = match client.node.registry.as_ref().filter(|_| client.listener.service == REGISTRY) {
         Some(schemas) => {
             let route = registry::Route::of(&head.method, head.uri.path());
             let label = route.as_ref().map_or("registry_unknown", registry::Route::label);
@@ -140,6 +141,10 @@ pub(super) async fn respond(client: &Client, peer: &Peer, request: Request<Incom
             (route.label(), serve(client, peer, route, (&head, content), &mut share).await.unwrap_or_else(Reply::from))
         }
     };
+    if client.node.api.get().is_some_and(|api| api.log.lacks_leader()) {
+        // A load balancer chooses another node only for a new connection.
+        reply.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     let (status, took) = (reply.status().as_str().to_owned(), began.elapsed());
     counter!("katomic_http_requests_total", "route" => label, "status" => status).increment(1);
     histogram!("katomic_http_request_latency_seconds", "route" => label).record(took);

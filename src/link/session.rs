@@ -123,7 +123,9 @@ impl Pending {
     pub fn wait(self) -> Result<(), String> {
         match self.0.blocking_recv() {
             Ok(Response::Link(result)) => result,
-            Ok(Response::Refused(Refusal::StorageError)) => Err("the leader's disk is full".to_owned()),
+            Ok(Response::Refused(Refusal::StorageError)) => {
+                Err("the disk is full on the leader or on too many followers".to_owned())
+            }
             Ok(Response::Refused(refusal)) => Err(format!("this cluster has refused an entry: {refusal}")),
             Ok(_) | Err(_) => Err("the leader has changed".to_owned()),
         }

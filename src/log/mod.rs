@@ -86,6 +86,9 @@ use sequencer::state_machine::Wake;
 use sequencer::{Raft, Sequencer};
 pub use status::{LogStatus, Member};
 
+/// The log target under which openraft reports an error for each call that finds Raft stopped.
+pub(crate) const RAFT_CALLS: &str = "openraft::raft::raft_inner";
+
 /// How long a clean shutdown waits for proposals in flight.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
 
@@ -363,7 +366,9 @@ impl Log {
         let node = &self.node;
         node.sequencer.stop_admitting();
         if node.fatal.error().is_none() {
-            if tokio::time::timeout(DRAIN_WITHIN, node.sequencer.drained()).await.is_err() {
+            // Without a quorum, no proposal ends.
+            let within = if node.sequencer.is_alone() { Duration::ZERO } else { DRAIN_WITHIN };
+            if tokio::time::timeout(within, node.sequencer.drained()).await.is_err() {
                 tracing::warn!(proposals = node.sequencer.proposals(), "stopping with proposals in flight");
             }
             if let Err(error) = self.checkpoint().await {

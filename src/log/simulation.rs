@@ -161,6 +161,16 @@ pub fn is_overloaded(log: &Log) -> bool {
     log.node.peers.report().overloaded.is_some()
 }
 
+/// Returns whether this node sends its clients away, because it has no leader.
+pub fn lacks_leader(log: &Log) -> bool {
+    log.lacks_leader()
+}
+
+/// Returns how many aborts this node has logged and counted.
+pub fn reported_aborts(log: &Log) -> u64 {
+    log.node.sequencer.reported_aborts().iter().sum()
+}
+
 /// The kind of the frame that begins a standby's stream.
 pub const STANDBY_COPY: u8 = super::peers::message::STANDBY_COPY;
 /// The kind of the frame that asks for a standby.

@@ -350,5 +350,6 @@ pub fn membership(
     runtime.spawn_boxed(membership.clone().raise_feature_level());
     runtime.spawn_boxed(membership.clone().catch_up(replica.segments().clone()));
     runtime.spawn_boxed(membership.clone().keep_in_touch(fatal.clone()));
+    runtime.spawn_boxed(membership.clone().follow_callers());
     membership
 }

@@ -151,14 +151,22 @@ pub trait Service: Clone + Send + Unpin + 'static {
         Sender::default()
     }
 
-    /// Returns a receiver that wakes when all connections are to be closed, because requests may wait for a hung disk.
+    /// Returns a receiver that wakes when all connections are to be closed, because this node cannot serve them.
     #[doc(hidden)]
     fn releases(&self) -> Option<watch::Receiver<()>> {
         None
     }
+
+    /// Notifies the service that this many connections are closed for [`Self::releases`].
+    #[doc(hidden)]
+    fn released(&self, _connections: usize) {}
 }
 
 impl Service for Api {
+    fn released(&self, connections: usize) {
+        self.count_released(connections);
+    }
+
     fn releases(&self) -> Option<watch::Receiver<()>> {
         Some(self.log.client_releases())
     }
@@ -343,7 +351,7 @@ pub(crate) async fn serve_secured<S: Service>(
             () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             Some(()) = async { releases.as_mut()?.changed().await.ok() } => {
-                tracing::warn!(connections = connections.len(), "closing the clients' connections: the disk stalls");
+                services[0].0.released(connections.len());
                 connections.abort_all();
             }
             Some(relayed) = async { relays.as_mut()?.recv().await } => match (permit(), &relay_service) {

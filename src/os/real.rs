@@ -53,6 +53,11 @@ pub(crate) mod net {
         Some(std::os::fd::AsRawFd::as_raw_fd(stream))
     }
 
+    /// Returns the address from which a connection comes.
+    pub(crate) fn peer_ip(stream: &TcpStream) -> Option<std::net::IpAddr> {
+        Some(stream.peer_addr().ok()?.ip().to_canonical())
+    }
+
     /// Turns SO_KEEPALIVE on.
     pub(crate) fn keep_alive(stream: &TcpStream) -> std::io::Result<()> {
         socket2::SockRef::from(stream).set_keepalive(true)

@@ -21,6 +21,7 @@ mod readiness;
 mod resources;
 pub(crate) mod security;
 mod signals;
+mod stop;
 pub(crate) mod upkeep;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
@@ -55,6 +56,7 @@ use crate::traces::Tracer;
 use crate::types::trees::CollectTree;
 use options::{net_settings, segment_options};
 use signals::Signals;
+use stop::{leave_cluster, stop_modules};
 
 /// What `katomic --version` prints: the release, and the highest feature level that it supports.
 pub(crate) static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
@@ -217,10 +219,8 @@ async fn serve(
         ended = &mut kafka => ended.unwrap_or(Ok(())).and(Err(ServerError::Failed("the Kafka listener has stopped".into()))),
     };
     tracing::info!("stopping");
-    // Keep serving clients during the handover, so that their open transactions are logged and survive the stop.
     if outcome.is_ok() {
-        readers_sent_back.await;
-        log.step_aside().await;
+        leave_cluster(&log, readers_sent_back).await;
     }
     stop.send_replace(true);
     if tokio::time::timeout(STOP_WITHIN, stop_modules((kafka, &mut http), log, segments)).await.is_ok() {
@@ -327,22 +327,6 @@ fn describe_metrics() {
     crate::segments::describe_metrics();
     crate::store::describe_metrics();
     crate::traces::describe_metrics();
-}
-
-/// Stops the modules in dependency order: the listeners, the log, then the segments with their checkpoint.
-async fn stop_modules(
-    (kafka, http): (JoinHandle<Result<(), ServerError>>, &mut http::Http),
-    log: Log,
-    segments: Segments,
-) {
-    http.stopped().await;
-    if !kafka.is_finished() && kafka.await.is_err() {
-        tracing::warn!("the listener ended in a panic");
-    }
-    log.shutdown().await;
-    if tokio::task::spawn_blocking(move || segments.close()).await.is_err() {
-        tracing::warn!("closing the segments ended in a panic");
-    }
 }
 
 /// A data directory that is locked for as long as this value lives.

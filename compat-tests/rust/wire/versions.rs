@@ -1,26 +1,24 @@
 //! ApiVersions, and requests with versions that the broker does not support.
 
 use bytes::Buf;
-use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use kafka_protocol::protocol::Decodable;
 
-use super::client::hello;
+use super::client::{Client, hello};
 use super::harness::Broker;
 
 #[test]
 fn a_too_new_api_versions_request_gets_unsupported_version_and_the_api_list_in_v0() {
     let broker = Broker::start();
-    for version in [5, 6, 99, i16::MAX] {
-        if broker.is_kafka() && version == 5 {
-            continue; // Kafka 4.4 knows it
-        }
+    for version in [6, 99, i16::MAX] {
         let mut client = broker.connect();
         let sent = client.send_raw(18, version, b"\x05wire\x021\0");
         let (id, mut body) = client.receive_raw().expect("an answer");
-        let response = kafka_protocol::messages::ApiVersionsResponse::decode(&mut body, 0).expect("a v0 body");
+        let response = ApiVersionsResponse::decode(&mut body, 0).expect("a v0 body");
         assert_eq!((id, response.error_code, body.remaining()), (sent, 35, 0), "v{version}");
         // With more than this API listed, franz-go would never send its software name.
-        assert!(matches!(&response.api_keys[..], [own] if own.api_key == 18 && own.max_version >= 4), "{response:?}");
+        assert!(matches!(&response.api_keys[..], [own] if own.api_key == 18 && own.max_version >= 5), "{response:?}");
         // The connection goes on, as KIP-511 wants.
         assert_eq!(client.ask(&ApiVersionsRequest::default(), 0).expect("an answer").error_code, 0);
     }
@@ -67,5 +65,34 @@ fn api_versions_with_an_invalid_client_software_name_gets_invalid_request() {
     for name in ["", "-x", "a b", "naïve"] {
         let response = broker.connect().ask(&hello(name), 3).expect("an answer");
         assert_eq!(response.error_code, 42, "{name:?}");
+    }
+}
+
+/// Sends ApiVersions v5, which `kafka-protocol` cannot encode. Returns the error, and whether APIs are listed.
+fn ask_for_node(client: &mut Client, cluster_id: Option<&str>, node_id: i32) -> (Option<E>, bool) {
+    let cluster_id = cluster_id.map_or(vec![0], |id| [&[id.len() as u8 + 1], id.as_bytes()].concat());
+    client.send_raw(18, 5, &[b"\x05wire\x021", &cluster_id[..], &node_id.to_be_bytes(), &[0]].concat());
+    let response = ApiVersionsResponse::decode(&mut client.receive_raw().expect("an answer").1, 4).unwrap();
+    (E::try_from_code(response.error_code), !response.api_keys.is_empty())
+}
+
+#[test]
+fn api_versions_for_another_cluster_or_node_gets_rebootstrap_required() {
+    let brokers = [(Some(Broker::start()), false), (Broker::own(&["katomic.proxy=true"]), true)];
+    for (broker, is_proxy) in brokers.into_iter().filter_map(|(broker, is_proxy)| Some((broker?, is_proxy))) {
+        let mut client = broker.connect();
+        let metadata = client.ask(&MetadataRequest::default(), 12).expect("an answer");
+        let (cluster_id, node_id) = (metadata.cluster_id.as_deref(), metadata.brokers[0].node_id.0);
+        for (cluster_id, node_id, error) in [
+            (None, -1, None),
+            (cluster_id, node_id, None),
+            (cluster_id, node_id + 100, (!is_proxy).then_some(E::RebootstrapRequired)),
+            (Some("another"), node_id, Some(E::RebootstrapRequired)),
+            (cluster_id, -1, Some(E::InvalidRequest)),
+            (None, node_id, Some(E::InvalidRequest)),
+        ] {
+            let answer = ask_for_node(&mut client, cluster_id, node_id);
+            assert_eq!(answer, (error, error.is_none()), "{cluster_id:?} {node_id}");
+        }
     }
 }

@@ -1,8 +1,9 @@
-//! ApiVersions (key 18), versions 0–4.
+//! ApiVersions (key 18), versions 0–5.
 //!
 //! - Versions add: v1 the throttle time, v3 the client's software name and version (KIP-511), flexible encoding and
-//!   features, v4 features with a minimum version of 0 (KAFKA-17011).
-//! - An unknown version, such as the v5 of Java 4.4, gets UNSUPPORTED_VERSION in a v0 body that lists only this API.
+//!   features, v4 features with a minimum version of 0 (KAFKA-17011), v5 the cluster and the node that the client means
+//!   (KIP-1242). Another one answers REBOOTSTRAP_REQUIRED, but as in Kafka not before a login.
+//! - An unknown version gets UNSUPPORTED_VERSION in a v0 body that lists only this API.
 //!   The client then asks again (KIP-511). Given all APIs, franz-go would not, and would never send its software name.
 //!   The response header is always v0.
 //! - `transaction.version` is finalized at 2 (or 0), `group.version` at 1 (KIP-848) and `share.version` at 2. The
@@ -12,14 +13,22 @@
 
 use std::sync::Arc;
 
+use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use crate::api::catalog::CATALOG;
 use crate::api::connection::software::Returns;
-use crate::api::{Call, Malformed, Reply};
+use crate::api::errors::told;
+use crate::api::schema::share::{Known, known};
+use crate::api::view::id;
+use crate::api::{Api, Call, Malformed, Reply};
+use crate::types::varint;
+
+/// The last version that `kafka-protocol` knows. The response of version 5 is the same.
+const DECODED_MAX: i16 = 4;
 
 /// The feature that advertises the consumer group protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
@@ -33,16 +42,20 @@ const TRANSACTION_VERSION: &str = "transaction.version";
 /// # Errors
 /// If the request cannot be decoded.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
-    let request: ApiVersionsRequest = call.decode("ApiVersions")?;
+    let (request, meant) = decode(&call)?;
+    let version = call.version.min(DECODED_MAX);
     let mut response = ApiVersionsResponse::default().with_api_keys(advertised());
     if call.version >= 3 {
-        let (name, version) = (&request.client_software_name, &request.client_software_version);
-        if !is_software_word(name) || !is_software_word(version) {
-            let refused = ApiVersionsResponse::default().with_error_code(ResponseError::InvalidRequest.code());
-            return Ok(Reply::now(&refused, call.version));
+        let (name, release) = (&request.client_software_name, &request.client_software_version);
+        if !is_software_word(name) || !is_software_word(release) || meant.cluster_id.is_some() != (meant.node_id != -1)
+        {
+            return Ok(refusal(ResponseError::InvalidRequest, version));
         }
-        Arc::make_mut(call.caller).set_software(name, version);
-        call.api.reading.state().returns = Returns::of(call.caller, version);
+        if meant.is_another_than(call.api) {
+            return Ok(refusal(ResponseError::RebootstrapRequired, version));
+        }
+        Arc::make_mut(call.caller).set_software(name, release);
+        call.api.reading.state().returns = Returns::of(call.caller, release);
         let levels = [
             (GROUP_VERSION, 1, 1),
             (SHARE_VERSION, 2, 2),
@@ -63,7 +76,43 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             .with_finalized_features_epoch(0)
             .with_finalized_features(finalized.collect());
     }
-    Ok(Reply::now(&response, call.version))
+    Ok(Reply::now(&response, version))
+}
+
+/// The cluster and the node that a client has dialled, if it names them.
+struct Meant {
+    cluster_id: Option<Bytes>,
+    node_id: i32,
+}
+
+impl Meant {
+    fn is_another_than(&self, api: &Api) -> bool {
+        let Some(cluster_id) = self.cluster_id.as_ref().filter(|_| !api.needs_login()) else { return false };
+        // A load balancer takes a proxy's clients to any node.
+        let is_other_node = || !api.settings.proxy && self.node_id != id(api.cluster.status().node_id).0;
+        cluster_id != api.settings.cluster_id.as_bytes() || is_other_node()
+    }
+}
+
+/// Decodes a request of any version. The schema check has passed.
+fn decode(call: &Call<'_>) -> Result<(ApiVersionsRequest, Meant), Malformed> {
+    let malformed = |reason: String| Malformed { api: "ApiVersions", version: call.version, reason };
+    let known = known(ApiKey::ApiVersions, call.version, &call.body);
+    let Known { version, mut body, mut newer } = known.ok_or_else(|| malformed("it is cut short".to_owned()))?;
+    let request = ApiVersionsRequest::decode(&mut body, version).map_err(|error| malformed(error.to_string()))?;
+    let length = varint::read(varint::INT_BYTES_MAX, || newer.try_get_u8().map_err(drop), || ()).unwrap_or(0);
+    let cluster_id = (length > 0).then(|| newer.split_to(newer.len().saturating_sub(size_of::<i32>())));
+    Ok((request, Meant { cluster_id, node_id: newer.try_get_i32().unwrap_or(-1) }))
+}
+
+fn refusal(error: ResponseError, version: i16) -> Reply {
+    let response = ApiVersionsResponse::default().with_error_code(told(error, ApiKey::ApiVersions));
+    Reply::now(&response, version.min(DECODED_MAX))
+}
+
+/// Returns the response of a node that has no leader, for clients that then try another node.
+pub(in crate::api) fn without_leader(version: i16) -> Reply {
+    refusal(ResponseError::LeaderNotAvailable, version)
 }
 
 /// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the versions of this API.

@@ -3,7 +3,7 @@
 //! - The Raft leader is the controller and the only coordinator, so FindCoordinator ignores the key's value.
 //! - DescribeCluster v1 adds the endpoint type (KIP-919). This is a broker endpoint, so a request for controllers gets
 //!   MISMATCHED_ENDPOINT_TYPE. v2 can include fenced brokers (KIP-1073); there are none.
-//! - While no leader is known, FindCoordinator waits briefly for one.
+//! - On a follower, FindCoordinator first waits for the leader's next heartbeat, or briefly for a new leader.
 //! - FindCoordinator v1 adds the key type (0 for a group, 1 for a transaction) and v4 several keys (KIP-699). Any other
 //!   key type gets INVALID_REQUEST. That includes the share coordinator (type 2), which only brokers look for.
 //! - A repeated key is answered once, so that a small request cannot cause a huge response.
@@ -98,9 +98,9 @@ fn cluster(
 pub fn find_coordinator(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: FindCoordinatorRequest = call.decode("FindCoordinator")?;
     let (cluster, version) = (call.api.cluster.clone(), call.version);
-    if cluster.awaits_leader() {
+    if call.api.doubts_leader() {
         return Ok(Reply::later(async move {
-            cluster.led().await;
+            cluster.confirm_leader().await;
             Some(encode(&coordinators(&request, &cluster.view(), version), version))
         }));
     }

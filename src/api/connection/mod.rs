@@ -7,6 +7,7 @@ pub(super) mod link;
 pub(super) mod lockstep;
 pub(crate) mod login;
 pub(super) mod reading;
+pub(super) mod refusals;
 pub(super) mod share_sessions;
 pub(super) mod software;
 pub(super) mod stuck_offsets;
@@ -30,6 +31,7 @@ use link::Link;
 use lockstep::Lockstep;
 use login::{Authenticator, Login};
 use reading::Reading;
+use refusals::Refusals;
 use share_sessions::ShareSessions;
 use stuck_offsets::StuckOffsets;
 use throttle::Throttle;
@@ -60,6 +62,8 @@ pub struct Api {
     pub(super) reading: Arc<Reading>,
     /// Whether this connection's producer hangs before it sends its offsets.
     pub(super) stuck_offsets: StuckOffsets,
+    /// Whether this connection's client keeps taking this node for the leader.
+    pub(super) refusals: Refusals,
     /// A weak reference to this shows whether the connection is still open.
     pub(super) alive: Arc<()>,
     /// The share sessions that this connection has opened.
@@ -95,6 +99,7 @@ impl Api {
             lockstep: Lockstep::default(),
             reading: Arc::default(),
             stuck_offsets: StuckOffsets::default(),
+            refusals: Refusals::default(),
             alive: Arc::default(),
             share_sessions: ShareSessions::default(),
             folders: Folders::default(),
@@ -183,6 +188,11 @@ impl Api {
         self.reading.size.next_limit().min(self.log.egress().response_bytes_max())
     }
 
+    /// Returns whether a response that names the leader must first wait for [`Cluster::confirm_leader`].
+    pub(super) fn doubts_leader(&self) -> bool {
+        self.cluster.awaits_leader() || (self.names_leaders() && !self.is_session && self.cluster.follows_unconfirmed())
+    }
+
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.
     pub fn names_leaders(&self) -> bool {
         !self.settings.proxy && !self.link.is_relayed()
@@ -205,8 +215,9 @@ impl Api {
         }
         let (gaps, backlog, throttle) = (Gaps::default(), Backlog::default(), self.throttle.for_connection());
         let (alive, share_sessions) = (Arc::default(), ShareSessions::default());
-        let (reading, node) =
-            (self.reading.for_connection(), Self { reader: self.reader.for_connection(), ..self.clone() });
+        let (reading, reader) = (self.reading.for_connection(), self.reader.for_connection());
+        let node =
+            Self { reader, refusals: Refusals::default(), cluster: self.cluster.for_connection(), ..self.clone() };
         Self { link, gaps, backlog, lockstep, reading, stuck_offsets, alive, share_sessions, login, throttle, ..node }
     }
 }

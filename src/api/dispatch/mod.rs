@@ -1,8 +1,10 @@
 //! Takes a frame to its handler: checks the login, applies `quotas`, and forwards the request if it needs the leader.
+//! `send_away` closes the connections that this node cannot serve.
 //!
 //! The node that runs the handler first applies the API's authorization rule.
 
 mod quotas;
+mod send_away;
 pub(super) mod session;
 
 use std::sync::Arc;
@@ -51,12 +53,15 @@ impl Api {
             return old_versions::call(self, caller, frame, Self::route);
         }
         self.lockstep.another_request();
-        if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
-            return Ok(called);
-        }
         let Frame { row: index, version, correlation_id, .. } = frame;
         let row = &APIS[index];
         let answer = |header_version, reply| Ok(Called { row: index, correlation_id, header_version, reply });
+        if let Some(closed) = self.turn_away(row) {
+            return answer(0, closed);
+        }
+        if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
+            return Ok(called);
+        }
         if row.key == ApiKey::ApiVersions && !(row.min..=row.max).contains(&version) {
             return answer(0, cluster::api_versions::unsupported());
         }
@@ -75,10 +80,14 @@ impl Api {
             reason: fault.to_string(),
         })?;
         let forwarded = forward::to_leader(self, caller, row, &frame, &body);
-        let reply = match forwarded {
-            Some(reply) => reply,
-            None => row.serve(Call { api: self, caller, version, body, trail: frame.trail })?,
+        let client = self.log.serving().is_none().then(|| (caller.host.clone(), caller.client_id.clone()));
+        let serve = || row.serve(Call { api: self, caller, version, body, trail: frame.trail });
+        let reply = match (forwarded, client) {
+            (Some(reply), _) => reply,
+            (None, None) => serve()?,
+            (None, Some(client)) => self.watching_refusals(client, row.key, serve)?,
         };
+        let reply = if row.key == ApiKey::ApiVersions { self.greet(caller, version, reply) } else { reply };
         self.stuck_offsets.note_request(&self.log, caller, row.key);
         answer(row.key.response_header_version(version), reply)
     }

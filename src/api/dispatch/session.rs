@@ -76,6 +76,10 @@ impl Session {
         Self { api: Api { is_session: true, link: Link::default(), ..api.for_connection() }, caller, answered: None }
     }
 
+    pub fn api(&self) -> &Api {
+        &self.api
+    }
+
     pub fn principal(&self) -> &str {
         &self.caller.principal
     }

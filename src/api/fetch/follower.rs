@@ -22,8 +22,8 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(1);
 pub(super) fn serves(call: &Call<'_>, role: PartitionRole, by_rack: bool, now: Instant) -> bool {
     let mut state = call.api.reading.state();
     let reason = match refusal(call.api) {
-        _ if !matches!(role, PartitionRole::Follows(_)) => Some(MoveReason::Stale),
         Some(reason) => Some(reason),
+        None if !matches!(role, PartitionRole::Follows(_)) => Some(MoveReason::Stale),
         None if by_rack => None,
         None if !spread::may_move(call, &state) => Some(MoveReason::NotAllowed),
         None if call.api.log.declines_moved_readers() => Some(MoveReason::Stopping),

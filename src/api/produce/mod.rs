@@ -293,8 +293,8 @@ fn topic_ref(topic: &TopicProduceData, version: i16) -> TopicRef<'_> {
     if version >= 13 { TopicRef::Id(TopicId(*topic.topic_id.as_bytes())) } else { TopicRef::Name(&topic.name) }
 }
 
-const DISK_FULL: &str =
-    "the leader's disk is full: free space or shorten retention; `katomic cluster status` has the figures";
+const DISK_FULL: &str = "the disk is full on the leader, or on followers that it needs for a majority: free space or shorten retention; \
+     `katomic cluster status` names the nodes";
 
 type Results = Vec<Result<Acked, Refusal>>;
 

@@ -48,7 +48,7 @@ fn explain(refusal: Refusal) -> Option<StrBytes> {
         Refusal::PolicyViolation => "Share groups need feature level 3: upgrade every node.",
         Refusal::Loading => "The leader is new, the cluster is below feature level 3, or the group waits for the link.",
         Refusal::Overloaded => "The leader is overloaded, or the memory for share groups is used up.",
-        Refusal::StorageError => "The leader's disk is full.",
+        Refusal::StorageError => "The leader or too many followers have a full disk.",
         other => return Some(wire(&other.to_string())),
     }))
 }

@@ -142,7 +142,7 @@ pub static CONSUMER_GROUP_HEARTBEAT: Schema = shape(
 pub static CONSUMER_GROUP_DESCRIBE: Schema = shape(0, &[all(Plain(&Str)), all(I8)]);
 
 /// Key 18.
-pub static API_VERSIONS: Schema = shape(3, &[since(3, Str), since(3, Str)]);
+pub static API_VERSIONS: Schema = shape(3, &[since(3, Str), since(3, Str), since(5, Str), since(5, I32)]);
 
 /// Key 19.
 pub static CREATE_TOPICS: Schema = shape(

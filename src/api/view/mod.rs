@@ -34,6 +34,10 @@ const NAMED_AFTER_CHANGE: Duration = Duration::from_secs(2);
 /// Clients learn of the new leader at once, and those that treat "no leader" as fatal (kafka-go) survive a failover.
 const LED_WITHIN: Duration = Duration::from_secs(3);
 
+/// A connection that has waited for a heartbeat gets its responses at once for this long. A tool that describes one
+/// topic after another would otherwise wait for each.
+const CONFIRMED_FOR: Duration = Duration::from_millis(500);
+
 /// How long a leader waits to apply what its followers may have applied.
 const CATCH_UP_MAX: Duration = Duration::from_millis(500);
 
@@ -85,6 +89,8 @@ pub struct Cluster {
     proxy: bool,
     /// The listener that accepted this connection.
     listener: Arc<str>,
+    /// When this connection last waited for the leader's heartbeat.
+    confirmed_at: Arc<Mutex<Option<Instant>>>,
     /// A status that tests substitute for the log's.
     #[cfg(test)]
     pub(in crate::api) pretended: Option<LogStatus>,
@@ -98,6 +104,7 @@ impl Cluster {
             known_term: KnownTerm::default(),
             proxy,
             listener: Arc::from(""),
+            confirmed_at: Arc::default(),
             #[cfg(test)]
             pretended: None,
         }
@@ -106,6 +113,10 @@ impl Cluster {
     /// Returns a copy that reports the addresses advertised for the listener `name`.
     pub fn on_listener(&self, name: &str) -> Self {
         Self { listener: Arc::from(name), ..self.clone() }
+    }
+
+    pub(super) fn for_connection(&self) -> Self {
+        Self { confirmed_at: Arc::default(), ..self.clone() }
     }
 
     /// Returns the log's status.
@@ -197,6 +208,21 @@ impl Cluster {
     /// Waits for a limited time until a leader is known.
     pub async fn led(&self) {
         self.log.led(LED_WITHIN).await;
+    }
+
+    /// Returns whether another node leads, and this connection has not just waited for its heartbeat.
+    pub(super) fn follows_unconfirmed(&self) -> bool {
+        #[cfg(test)]
+        if self.pretended.is_some() {
+            return false;
+        }
+        self.log.serving().is_none() && self.confirmed_at.lock().is_none_or(|at| at.elapsed() >= CONFIRMED_FOR)
+    }
+
+    /// Waits for a limited time until this node leads, or hears a leader.
+    pub(super) async fn confirm_leader(&self) {
+        self.log.leader_heard(LED_WITHIN).await;
+        *self.confirmed_at.lock() = Some(Instant::now());
     }
 
     /// Waits until this node stops regarding `leader` as the leader of `term`.

@@ -65,7 +65,7 @@ pub(super) async fn settled<R: Request>(
     (request, version): (R, i16),
     code: impl Fn(&R::Response) -> i16,
 ) -> Result<R::Response, Failure> {
-    let (frame, tries) = (session.frame(&request, version), Tries::new());
+    let (frame, tries) = (session.frame(&request, version), Tries::of(session));
     loop {
         let error = match session.ask::<R>(&frame).await {
             Ok(response) => match E::try_from_code(code(&response)).filter(|error| is_transient(*error)) {

@@ -89,7 +89,8 @@ impl LongPoll {
         cursors: &mut [Cursor],
         wait: Duration,
     ) -> Result<Found, Failure> {
-        let (mut wait, tries) = (wait.min(self.deadline.saturating_duration_since(Instant::now())), Tries::new());
+        let (mut wait, tries) =
+            (wait.min(self.deadline.saturating_duration_since(Instant::now())), Tries::of(call.session));
         *call.share = None;
         let found = loop {
             match self.fetch(call, cursors, std::mem::take(&mut wait)).await {

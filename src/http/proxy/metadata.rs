@@ -57,7 +57,7 @@ impl Layout {
     /// Returns a topic's layout, or the error for its records. If this node lacks the topic, it asks the leader as a
     /// producer does, which may create it.
     pub async fn of(call: &mut Call<'_>, name: &str) -> Result<Result<Self, E>, Failure> {
-        let tries = Tries::new();
+        let tries = Tries::of(call.session);
         loop {
             if let Some(layout) = Self::applied(call.api, name) {
                 return Ok(Ok(layout));

@@ -209,7 +209,7 @@ async fn send_all(
 
 /// Returns the base offset of each partition whose outcome is known, or `None` if no leader has received the request.
 async fn send(session: &mut Session, frame: &Bytes) -> Option<BTreeMap<i32, Result<i64, E>>> {
-    let tries = Tries::new();
+    let tries = Tries::of(session);
     let topics = loop {
         match session.ask::<ProduceRequest>(frame).await {
             Ok(response) => break response.responses,

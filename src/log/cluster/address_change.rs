@@ -30,7 +30,7 @@ use crate::os::Instant;
 use crate::types::trees::CollectTree;
 
 /// A node searches for its peers after this long without hearing a leader. This is longer than an election.
-const LOST_AFTER: Duration = Duration::from_secs(1);
+pub(super) const LOST_AFTER: Duration = Duration::from_secs(1);
 /// How often such a node searches, and how often a moved node announces its address.
 const SEARCH_EVERY: Duration = Duration::from_millis(500);
 /// How often the leader searches for silent members, which may be down for days.
@@ -255,7 +255,7 @@ impl Membership {
 
     /// Checks that a moved node has every entry that the member acknowledged to this leader. A node at the address that
     /// its own log lists passes anyway: it is the original, back after a copy had taken its place.
-    async fn check_log(&self, id: u64, claimed: &Node) -> Result<(), MembershipError> {
+    pub(super) async fn check_log(&self, id: u64, claimed: &Node) -> Result<(), MembershipError> {
         let matched = self.metrics(|metrics| seen_by_leader(metrics).matched.get(&id).copied());
         let Some(matched) = matched.filter(|_| id != self.me()) else { return Ok(()) };
         let response = async {
@@ -273,7 +273,7 @@ impl Membership {
     }
 
     /// Returns whether this node is the leader and has recently heard from node `id`.
-    fn hears(&self, id: u64) -> bool {
+    pub(super) fn hears(&self, id: u64) -> bool {
         let ago = self.metrics(|metrics| seen_by_leader(metrics).heard_ms.get(&id).copied());
         ago.is_some_and(|ago| u128::from(ago) < IN_SYNC_WITHIN.as_millis())
     }
@@ -298,7 +298,7 @@ impl Membership {
 }
 
 /// Checks that the node that responded (`found`) is the `known` member and has the `claimed` addresses.
-fn check_claim(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'static str> {
+pub(super) fn check_claim(known: &Node, claimed: &Node, found: &Discovered) -> Result<(), &'static str> {
     if !known.may_be(claimed) {
         return Err("its data directory is not the member's: that id was given to another node since");
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::membership::Membership;
+use crate::log::fitness::followers::Outcome;
 use crate::log::peers::ANSWER_WITHIN;
 use crate::log::peers::link::Link;
 use crate::log::peers::message::{Answer, Class, PeerRequest};
@@ -23,6 +24,8 @@ const ASK_EVERY: Duration = Duration::from_millis(10);
 /// Returns the attachment of the answer, if the request has this question.
 pub(super) fn answer(sequencer: &Arc<Sequencer>, attached: &[u8]) -> Option<Bytes> {
     let node = u64::from_le_bytes(attached.strip_prefix(QUESTION)?.try_into().ok()?);
+    // Its next heartbeat would say so too, but it may have exited by then.
+    sequencer.fitness.followers.note(node, Outcome::Disconnected);
     Some(if sequencer.release_holder(node) { Bytes::from_static(YES) } else { Bytes::new() })
 }
 

@@ -1,6 +1,6 @@
-//! When a node stands for election, and how a leader without a quorum avoids blocking an election.
+//! When a node stands for election, what it does without a leader, and how a leader without a quorum avoids blocking
+//! an election.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,18 +10,20 @@ use openraft::type_config::alias::InstantOf;
 
 use super::identity::Role;
 use super::membership::CHECK_EVERY;
+use crate::log::clock;
+use crate::log::fitness::releases::Leaderless;
 use crate::log::peers::Peers;
 use crate::log::raft::log_store::LogStore;
 use crate::log::raft::types::{TypeConfig, Vote};
 use crate::log::sequencer::{Raft, Sequencer};
 use crate::os::Instant;
-use crate::types::trees::CollectTree;
 
 /// Without a leader for this long, a node logs a warning, and repeats it at this interval.
 const LEADERLESS_WARNING_EVERY: Duration = Duration::from_secs(10);
 /// The other followers heard the leader at about the same time. Their promises end at most this much later.
 const PROMISES_END_WITHIN: Duration = Duration::from_millis(10);
-/// The followers of a dead leader stand in the order of their ids, this far apart, so that they do not split the vote.
+/// The followers of a dead leader stand in the order that it gave them, this far apart, so that they do not split
+/// the vote.
 const TURN: Duration = Duration::from_millis(40);
 /// The time after which each has a second turn, in case a promise had not ended.
 const SECOND_TURN_AFTER: Duration = Duration::from_millis(200);
@@ -32,7 +34,8 @@ pub(super) fn stands_late(sequencer: &Sequencer, me: u64) -> bool {
 }
 
 /// Stands for election as soon as the promise to a leader has ended whose connection has closed, as it does when the
-/// process dies. Raft alone would wait 400 to 800 ms longer. Ends with the runtime.
+/// process dies. Raft alone would wait 400 to 800 ms longer, and pick the successor by chance. For a leader that is
+/// only silent, the turns begin when Raft's shortest wait would end. Ends with the runtime.
 ///
 /// A wrong guess does no harm: this starts with a pre-vote, which fails as long as a majority hears the leader.
 pub(in crate::log) async fn replace_dead_leader(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>) {
@@ -41,13 +44,15 @@ pub(in crate::log) async fn replace_dead_leader(raft: Raft, peers: Arc<Peers>, s
     let mut tried = None;
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
-        if sequencer.serving().is_some() || !peers.is_leader_gone() {
+        let is_gone = peers.is_leader_gone();
+        if sequencer.serving().is_some() || (!is_gone && peers.heard_within(promise)) {
             continue;
         }
         let Some(followed @ (vote, heard_at)) = followed(&raft, me).await else { continue };
         let leader = vote.leader_id.voted_for;
-        let ahead: BTreeSet<u64> = raft.voter_ids().filter(|id| *id < me && *id != leader).collect_tree();
-        let turn = heard_at + promise + PROMISES_END_WITHIN + TURN * ahead.len() as u32;
+        let ahead = voters_ahead(me, leader, raft.voter_ids().collect(), &peers.succession());
+        let wait = if is_gone { promise + PROMISES_END_WITHIN } else { promise * 3 / 2 };
+        let turn = heard_at + wait + TURN * ahead;
         if tried.replace(followed) == Some(followed) {
             continue;
         }
@@ -61,6 +66,12 @@ pub(in crate::log) async fn replace_dead_leader(raft: Raft, peers: Arc<Peers>, s
             drop(raft.trigger().elect(true).await);
         }
     }
+}
+
+/// Returns how many voters stand before this one. Those that `succession` lacks come last, by id.
+fn voters_ahead(me: u64, leader: u64, voters: Vec<u64>, succession: &[u64]) -> u32 {
+    let place = |id: u64| (succession.iter().position(|listed| *listed == id).unwrap_or(usize::MAX), id);
+    voters.into_iter().filter(|id| *id != leader && place(*id) < place(me)).count() as u32
 }
 
 /// Returns the vote of the leader that this node follows, and when Raft last heard that leader.
@@ -81,12 +92,14 @@ pub(in crate::log) fn has_own_membership(raft: &Raft, peers: &Peers) -> bool {
     identity.role != Role::Invited || listed.any(|node| node.may_be(peers.me()))
 }
 
-/// Pauses the heartbeats of a leader without a quorum, and warns while there is no leader. Ends with the runtime.
+/// Pauses the heartbeats of a leader without a quorum, and keeps the voters' history. While there is no leader, warns
+/// and has the clients sent away. Ends with the runtime.
 pub(in crate::log) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<Sequencer>, store: LogStore) {
     let timeout = peers.elections().timing().election_timeout;
     let (mut had_quorum, mut had_leader) = (Instant::now(), Instant::now());
-    let mut warnings = 0;
+    let (mut warnings, mut leaderless) = (0, Leaderless::at_start(timeout));
     loop {
+        let checked = Instant::now();
         tokio::time::sleep(CHECK_EVERY).await;
         let (voters, term) = {
             let metrics = raft.server_metrics();
@@ -99,6 +112,13 @@ pub(in crate::log) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<
         if sequencer.serving().is_some() || peers.follows_closely() {
             peers.elections().note_in_sync();
         }
+        if voters == 0 || sequencer.has_quorum() || peers.heard_within(timeout) {
+            leaderless.note_led(timeout);
+            note_history(&raft, &peers, &sequencer);
+        } else if !peers.elections().is_waiting_for_syncs(&store) {
+            leaderless.note_unled(checked.elapsed(), CHECK_EVERY);
+        }
+        sequencer.fitness.releases.set_lacks_leader(leaderless.is_over());
         raft.runtime_config().heartbeat(!is_silent(voters, had_quorum.elapsed(), timeout));
         if sequencer.serving().is_some() || peers.heard_within(timeout) || voters == 0 || peers.is_removed() {
             (had_leader, warnings) = (Instant::now(), 0);
@@ -109,9 +129,21 @@ pub(in crate::log) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<
                 term,
                 voters,
                 vote_sync_ms = store.last_vote_sync().map(|(_, took)| took.as_millis() as u64),
-                "no node leads: a majority of the voters is down, cannot reach each other, or syncs too slowly"
+                "this node knows no leader: a majority of the voters is down, cannot reach each other or syncs too \
+                 slowly, or DNS still gives a node's old address"
             );
         }
+    }
+}
+
+/// Adds the present leader, and the voters that it has in sync, to this node's history.
+fn note_history(raft: &Raft, peers: &Peers, sequencer: &Sequencer) {
+    let (Some(leader), term) = sequencer.leader_and_term() else { return };
+    let voters: Vec<u64> = raft.voter_ids().collect();
+    let in_sync = peers.progress(&raft.metrics().borrow_watched()).in_sync;
+    // Otherwise the fault is probably the leader's.
+    if in_sync.len() > voters.len() / 2 {
+        sequencer.fitness.history.lock().note(clock::now().mono_ms, (leader, term.0), &voters, &in_sync);
     }
 }
 
@@ -123,4 +155,16 @@ pub(in crate::log) async fn watch(raft: Raft, peers: Arc<Peers>, sequencer: Arc<
 /// only one timeout, and so turn short stalls into elections.
 fn is_silent(voters: usize, alone: Duration, timeout: Duration) -> bool {
     voters > 3 && !(alone.as_millis() / timeout.as_millis()).is_multiple_of(4)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn followers_stand_in_the_leaders_order_and_those_out_of_sync_last() {
+        let turns = |succession: &[u64]| [1, 2, 4, 5].map(|me| voters_ahead(me, 3, vec![1, 2, 3, 4, 5], succession));
+        assert_eq!(turns(&[3, 5, 2]), [2, 1, 3, 0]);
+        assert_eq!(turns(&[]), [0, 1, 2, 3]);
+    }
 }

@@ -3,18 +3,21 @@
 //! The rules are in [`fitness`](crate::log::fitness). A handover is a planned [transfer](super::leader_transfer), so it
 //! aborts no transaction.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::leader_transfer::Transfer;
 use super::membership::{CHECK_EVERY, Membership};
 use crate::config::leader_preference::LeaderPreference;
+use crate::disk::runs_first;
+use crate::log::clock;
 use crate::log::fitness::decision::{Decision, Situation, Voter, decide};
 use crate::log::fitness::judge::{Judge, Seen};
 use crate::log::fitness::{Cause, HandoverSettings, count_handover};
 use crate::log::peers::progress_at_leader;
 use crate::log::raft::types::RaftMetrics;
-use crate::os::Instant;
+use crate::os::{Instant, spawn_blocking, thread};
 use crate::segments::Segments;
 use crate::types::Term;
 
@@ -33,20 +36,47 @@ impl Transfer {
     pub(super) fn other_voters(&self, metrics: &RaftMetrics, preference: &LeaderPreference) -> Vec<Voter> {
         let maintained = self.sequencer.maintenance();
         let progress = progress_at_leader(&self.sequencer, metrics);
+        let (fitness, now_ms) = (&self.sequencer.fitness, clock::now().mono_ms);
         let voter = |id: u64| Voter {
             id,
-            is_in_sync: progress.in_sync.contains(&id),
+            // Appends can arrive while heartbeats do not, and then nothing is known of its fitness.
+            is_in_sync: progress.in_sync.contains(&id) && fitness.followers.is_up(id),
             is_in_maintenance: maintained == Some(id),
             rack_rank: preference.rank(rack_of(metrics, id)),
-            report: self.sequencer.fitness.reported(id),
+            report: fitness.reported(id),
             matched: progress.matched.get(&id).map(|index| index.0),
+            past: fitness.history.lock().past(now_ms, id),
         };
         metrics.membership_config.voter_ids().filter(|id| *id != self.me).map(voter).collect()
     }
 }
 
+/// Returns the ids from the best successor on. It disregards the logs' lengths, which change with every entry.
+fn succession(mut voters: Vec<Voter>) -> Vec<u64> {
+    voters.sort_by_key(|voter| Reverse(Voter { matched: None, ..*voter }.merit()));
+    voters.iter().map(|voter| voter.id).collect()
+}
+
 fn rack_of(metrics: &RaftMetrics, id: u64) -> Option<&str> {
     metrics.membership_config.membership().get_node(&id)?.rack.as_deref()
+}
+
+/// Sleeps on a thread of normal priority, and returns by how much that took too long. A real-time thread would wake on
+/// time, however little CPU time the rest of the process gets.
+async fn oversleep(interval: Duration) -> Duration {
+    let due = Instant::now() + interval;
+    let late_by = move || Instant::now().saturating_duration_since(due);
+    if runs_first() {
+        let sleep = move || {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            late_by()
+        };
+        if let Ok(late_by) = spawn_blocking(sleep).await {
+            return late_by;
+        }
+    }
+    tokio::time::sleep(due.saturating_duration_since(Instant::now())).await;
+    late_by()
 }
 
 /// What a leader remembers between two checks.
@@ -65,10 +95,9 @@ impl Membership {
         let sequencer = &self.transfer.sequencer;
         let mut judge = Judge::default();
         loop {
-            let due = Instant::now() + judge.interval();
-            tokio::time::sleep(judge.interval()).await;
+            let late_by = oversleep(judge.interval()).await;
             judge.add(Seen {
-                late_by: Instant::now().saturating_duration_since(due),
+                late_by,
                 is_call_overdue: segments.disk_calls().is_one_overdue(),
                 is_writer_behind: segments.is_nearly_behind(),
                 is_disk_full: sequencer.is_disk_full(),
@@ -79,7 +108,8 @@ impl Membership {
         }
     }
 
-    /// Hands over whenever this node leads and another one should. Runs until the runtime stops.
+    /// While this node leads, ranks its successors, and hands over if one of them should lead.
+    /// Runs until the runtime stops.
     pub(in crate::log) async fn hand_over_when_due(self: Arc<Self>) {
         let fitness = &self.transfer.sequencer.fitness;
         let mut last: Option<Leadership> = None;
@@ -113,11 +143,14 @@ impl Membership {
             leadership.fit_at = Instant::now();
         }
         let HandoverSettings { is_enabled, preference } = self.transfer.settings();
-        if !is_enabled || (own.unfit.is_none() && preference == LeaderPreference::default()) {
-            return Decision::Stay;
-        }
         // A copy, because the state's lock must not be taken while Raft's metrics are borrowed.
         let metrics = self.metrics(RaftMetrics::clone);
+        let mut others = self.transfer.other_voters(&metrics, &preference);
+        others.iter_mut().for_each(|voter| voter.is_in_sync &= !self.peers.cross_check().is_suspect(voter.id));
+        *self.transfer.sequencer.fitness.succession.lock() = succession(others.clone());
+        if !is_enabled {
+            return Decision::Stay;
+        }
         if leadership.checked != preference {
             if preference.matches_none(metrics.membership_config.voter_ids().map(|id| rack_of(&metrics, id))) {
                 let preference = preference.to_string();
@@ -125,8 +158,6 @@ impl Membership {
             }
             leadership.checked = preference.clone();
         }
-        let mut others = self.transfer.other_voters(&metrics, &preference);
-        others.iter_mut().for_each(|voter| voter.is_in_sync &= !self.peers.cross_check().is_suspect(voter.id));
         decide(&Situation {
             own,
             own_rack_rank: preference.rank(rack_of(&metrics, self.me())),

@@ -39,7 +39,7 @@ pub enum TransferError {
     /// This node is not the leader.
     #[error("this node does not lead")]
     NotLeader,
-    /// There is no other voter.
+    /// No other voter is running.
     #[error("no other voter follows closely enough")]
     NobodyElse,
     /// The requested node is not a voter, or is this node.
@@ -88,7 +88,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader.
+    /// Transfers leadership to `to`, or to the best voter, and returns the new leader.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -135,6 +135,7 @@ impl Transfer {
     async fn let_go(&self, term: Term, to: u64) -> Result<u64, TransferError> {
         self.give_up_lease(term).await;
         if self.sequencer.leads(term) {
+            self.sequencer.fitness.history.lock().note_transfer(term.0);
             tracing::info!(to, term = term.0, "leadership is transferred");
             self.raft.trigger().transfer_leader(to).await.map_err(|_| TransferError::NotLeader)?;
         }
@@ -169,14 +170,14 @@ impl Transfer {
         Ok(leader)
     }
 
-    /// Chooses the next leader: `wanted` if it is eligible, otherwise the best voter. That one is in sync and not in
-    /// maintenance, then fit, then in a preferred rack, and then has the most entries. A node in maintenance cannot be
-    /// requested by id.
+    /// Chooses the next leader: `wanted` if it is eligible, otherwise the best voter that has not stopped. A node in
+    /// maintenance cannot be requested by id.
     fn choose(&self, wanted: Option<u64>) -> Result<u64, TransferError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut voters = self.other_voters(&metrics, &self.settings().preference).into_iter();
         let Some(wanted) = wanted else {
-            return voters.max_by_key(|voter| voter.merit()).map(|voter| voter.id).ok_or(TransferError::NobodyElse);
+            let running = voters.filter(|voter| !self.sequencer.fitness.followers.has_left(voter.id));
+            return running.max_by_key(|voter| voter.merit()).map(|voter| voter.id).ok_or(TransferError::NobodyElse);
         };
         match voters.find(|voter| voter.id == wanted) {
             Some(voter) if voter.is_in_maintenance => Err(TransferError::InMaintenance(wanted)),

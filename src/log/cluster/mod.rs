@@ -17,5 +17,6 @@ pub mod overview;
 pub(crate) mod probe;
 mod requests;
 pub(super) mod second_cluster;
+mod stale_names;
 mod term_raise;
 pub(super) mod users;

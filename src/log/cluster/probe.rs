@@ -37,11 +37,18 @@ pub(in crate::log) async fn ask_members(
             let mut link = Link::to(peers.clone(), id, &node, Class::Control).await?;
             link.ask(&PeerRequest::Overview, None, within).await
         };
-        Some((id, tokio::time::timeout(within, ask).await.ok()?.ok()?.1))
+        Some((id, tokio::time::timeout(within, ask).await.ok()?))
     });
     let answers = futures_util::future::join_all(probes).await;
     let (mut reached, mut store) = (Reached::from([(me, Some(own))]), own_report(peers));
-    for (id, attached) in answers.into_iter().flatten() {
+    for (id, answer) in answers.into_iter().flatten() {
+        let attached = match answer {
+            Ok((_, attached)) => attached,
+            Err(error) => {
+                store.stopped.extend((error.kind() == std::io::ErrorKind::ConnectionRefused).then_some(id));
+                continue;
+            }
+        };
         let (disk, rest) = postcard::take_from_bytes(&attached).ok().unzip();
         reached.insert(id, disk);
         store.merge(rest.and_then(|rest| serde_json::from_slice(rest).ok()).unwrap_or_default());

@@ -1,4 +1,7 @@
-//! Decides whether a leader hands over by itself, and to which node. It is pure.
+//! Ranks the voters that could lead next, and decides whether a leader hands over by itself. It is pure.
+//!
+//! [`Voter::merit`] is the only ranking. It picks the target of every transfer, and the order in which the followers
+//! stand for election when their leader fails.
 //!
 //! An unfit leader hands over if that helps. A fit one hands over to a node whose rack is preferred. A leader does more
 //! work than a follower, so under overload each successor would become unfit in turn. A leader therefore stays while
@@ -7,6 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use super::history::Past;
 use super::judge::STALLED_AFTER_MS;
 use super::{Cause, HandedOver, Report};
 
@@ -16,8 +20,11 @@ const OVERLOAD_WAIT_MS: u64 = 10 * 60_000;
 const DOUBLINGS_MAX: u32 = 7;
 /// How long a leader is unfit for its load before it acts. If all nodes have the cause, they report it by then.
 const LOAD_CONFIRMED_MS: u64 = 3_000;
-/// How long a node must have been fit before its rack counts.
+/// How long a node must have been running, fit and in sync before its rack counts. Clients have then forgotten its last
+/// failure, and DNS its old address.
 const SETTLED_MS: u64 = 60_000;
+/// That time doubles with each further failure as the leader, up to about 17 hours.
+const FAILURES_COUNTED_MAX: u32 = 11;
 /// How long a leader serves before it follows the preference, so that clients have found it.
 const PREFERENCE_AFTER_MS: u64 = 5_000;
 /// A full leader hands over only to nodes with this much more room. Equal disks fill at almost the same time.
@@ -35,6 +42,7 @@ pub(in crate::log) struct Voter {
     pub report: Option<Report>,
     /// The last entry that it has synced.
     pub matched: Option<u64>,
+    pub past: Past,
 }
 
 /// What the leader knows of itself and its cluster.
@@ -78,11 +86,17 @@ impl Voter {
         self.report.is_none_or(|report| report.unfit.is_none())
     }
 
-    /// Returns whether it has been fit for long enough to be preferred. A node that became unfit again after it got
-    /// leadership back waits longer each time.
+    /// Returns for how long it has been running, fit and in sync.
+    fn steady_ms(&self) -> u64 {
+        self.report.map_or(u64::MAX, |report| report.fit_ms).min(self.past.in_sync_ms)
+    }
+
+    /// Returns whether it has been steady for long enough to be preferred. A node that failed or became unfit again
+    /// after it got leadership back waits longer each time.
     fn is_settled(&self) -> bool {
         let has_waited = |last: HandedOver| last.repeats == 0 || last.ago_ms >= last.wait_ms() / 2;
-        self.report.is_none_or(|report| report.fit_ms >= SETTLED_MS && report.handed_over.is_none_or(has_waited))
+        let wait_ms = SETTLED_MS << (self.past.failures.clamp(1, FAILURES_COUNTED_MAX) - 1);
+        self.steady_ms() >= wait_ms && self.report.and_then(|report| report.handed_over).is_none_or(has_waited)
     }
 
     /// Returns whether it is clearly better off than a leader that has this cause.
@@ -98,9 +112,13 @@ impl Voter {
     }
 
     /// Returns a key by which the best successor is the greatest.
+    ///
+    /// Clients still back off from a node that was down, or dial its old address, and most of all if it led. So among
+    /// voters that are not settled, one that has not just led comes first, and then the one that came back first.
     pub fn merit(&self) -> impl Ord + use<> {
-        let rack_rank = if self.is_settled() { self.rack_rank } else { usize::MAX };
-        (self.is_in_sync && !self.is_in_maintenance, self.is_fit(), Reverse(rack_rank), self.matched)
+        let rack = self.is_settled().then_some(Reverse(self.rack_rank));
+        let unsettled = rack.is_none().then(|| (self.past.led_ago_ms >= SETTLED_MS, self.steady_ms()));
+        (self.is_in_sync && !self.is_in_maintenance, self.is_fit(), rack, unsettled, self.matched)
     }
 }
 
@@ -258,18 +276,38 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_that_has_just_restarted_or_led_ranks_last() {
+        let voter = |id, fit_ms, led_ago_ms, rack_rank| Voter {
+            report: Some(Report { fit_ms, ..fit() }),
+            past: Past { led_ago_ms, ..Past::default() },
+            ..Voter { id, is_in_sync: true, rack_rank, matched: Some(id), ..Voter::default() }
+        };
+        let best_first = [
+            voter(1, MINUTE_MS, 1_000, 0),
+            voter(2, u64::MAX, u64::MAX, 1),
+            voter(3, 9_000, u64::MAX, 1),
+            voter(4, 5_000, u64::MAX, 0),
+            voter(5, 20_000, 30_000, 0),
+            voter(6, 1_000, 2_000, 0),
+        ];
+        assert!(best_first.is_sorted_by(|better, worse| better.merit() > worse.merit()));
+    }
+
+    #[test]
     fn a_preferred_node_leads_once_it_has_been_fit_for_a_minute() {
         let mut preferred = led(3, None);
         preferred.own_rack_rank = 1;
         preferred.others[1].rack_rank = 1;
         assert_eq!(decide(&preferred), Decision::Prefer(2));
-        let obstacles: [fn(&mut Situation); 7] = [
+        let obstacles: [fn(&mut Situation); 9] = [
             |it| it.own_rack_rank = 0,
             |it| it.led_ms = 1_000,
             |it| it.others[0].is_in_maintenance = true,
             |it| it.others[0].is_in_sync = false,
             |it| report(it, 2).unfit = Some(Cause::DiskFull),
             |it| report(it, 2).fit_ms = MINUTE_MS - 1,
+            |it| it.others[0].past.in_sync_ms = MINUTE_MS - 1,
+            |it| it.others[0].past = Past { in_sync_ms: 4 * MINUTE_MS - 1, failures: 3, ..Past::default() },
             |it| report(it, 2).handed_over = Some(HandedOver { cause: Cause::DiskSlow, ago_ms: 599_000, repeats: 1 }),
         ];
         for (number, obstacle) in obstacles.iter().enumerate() {

@@ -1,13 +1,16 @@
 //! Whether each node is fit to lead.
 //!
 //! Each node [judges](judge) itself, and attaches a [`Report`] to its answers to heartbeats. The leader
-//! [decides](decision) from those whether it hands over. Nothing here calls the disk or takes a lock that is held
+//! [decides](decision) from those and from the voters' [history] who leads next, and whether it hands over.
+//! Nothing here calls the disk or takes a lock that is held
 //! during such a call, so a node whose disk hangs still reports.
 
 pub(super) mod decision;
+pub(super) mod followers;
+pub(super) mod history;
 pub(super) mod judge;
+pub(crate) mod releases;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
@@ -20,10 +23,11 @@ use crate::config::settings::Settings;
 use crate::config::settings::added::{HANDOVER_ENABLE, LEADERS_PREFERENCE};
 use crate::os::Instant;
 use crate::state::configs::Configs;
+use followers::Followers;
+use history::History;
 use judge::{Judge, STALLED_AFTER_MS};
+use releases::Releases;
 
-/// A follower's report counts for this long. It answers a heartbeat several times a second.
-const REPORT_VALID_FOR: Duration = Duration::from_secs(2);
 /// See [`Fitness::has_hung_disk`].
 const HUNG_AFTER_MS: u64 = 10_000;
 /// How long a former leader with a stalled disk keeps its clients, so that those it can answer learn of the new leader.
@@ -86,6 +90,20 @@ pub(crate) struct Report {
     /// The time since it was last unfit or restarted. `u64::MAX` if it never was.
     pub fit_ms: u64,
     pub handed_over: Option<HandedOver>,
+    /// It has begun a planned stop. Release 0.5.0 sends no such field.
+    #[serde(skip)]
+    pub is_stopping: bool,
+}
+
+impl Report {
+    pub fn encode(&self) -> Vec<u8> {
+        postcard::to_extend(&(self, self.is_stopping), Vec::new()).expect("a Vec takes any number of bytes")
+    }
+
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let (report, rest) = postcard::take_from_bytes(bytes).ok()?;
+        Some(Self { is_stopping: postcard::from_bytes(rest).unwrap_or(false), ..report })
+    }
 }
 
 /// The last time that a process gave up leadership because it was unfit.
@@ -144,12 +162,13 @@ struct Own {
 #[derive(Debug, Default)]
 pub(crate) struct Fitness {
     own: Mutex<Own>,
-    /// Each follower's last report, and when it arrived.
-    reported: Mutex<BTreeMap<u64, (Report, Instant)>>,
+    pub followers: Followers,
+    pub(super) history: Mutex<History>,
+    /// On a leader: the other voters, from the best successor on.
+    pub(super) succession: Mutex<Vec<u64>>,
     /// The term and the id of the newest leader whose heartbeat has arrived.
     heard_leader: watch::Sender<Option<(u64, u64)>>,
-    /// Changes whenever the clients' connections are to be closed.
-    client_releases: watch::Sender<()>,
+    pub releases: Releases,
 }
 
 impl Fitness {
@@ -196,6 +215,10 @@ impl Fitness {
         self.own.lock().unfit_at = Some(Instant::now());
     }
 
+    pub(super) fn note_stopping(&self) {
+        self.own.lock().report.is_stopping = true;
+    }
+
     pub(super) fn note_handover(&self, cause: Cause, repeats: u32) {
         let mut own = self.own.lock();
         own.report.handed_over = Some(HandedOver { cause, ago_ms: 0, repeats });
@@ -218,13 +241,8 @@ impl Fitness {
         }
         let relieved_at = *own.relieved_at.get_or_insert_with(Instant::now);
         if relieved_at.elapsed() >= CLIENTS_KEPT_FOR && !std::mem::replace(&mut own.has_released_clients, true) {
-            self.client_releases.send_replace(());
+            self.releases.release_for_stalled_disk();
         }
-    }
-
-    /// Returns a receiver that wakes when the clients' connections are to be closed.
-    pub fn client_releases(&self) -> watch::Receiver<()> {
-        self.client_releases.subscribe()
     }
 
     /// Records that a heartbeat of this leader has arrived.
@@ -254,22 +272,14 @@ impl Fitness {
         self.heard_leader.subscribe()
     }
 
-    /// Records the report that a follower attached to its answer to a heartbeat.
-    pub fn hear(&self, node: u64, report: Report) {
-        let mut reported = self.reported.lock();
-        reported.retain(|_, (_, at)| at.elapsed() < REPORT_VALID_FOR);
-        reported.insert(node, (report, Instant::now()));
-    }
-
     /// Returns a follower's report, unless it has been silent or its build sends none.
     pub fn reported(&self, node: u64) -> Option<Report> {
-        self.reported.lock().get(&node).filter(|(_, at)| at.elapsed() < REPORT_VALID_FOR).map(|(report, _)| *report)
+        self.followers.report(node)
     }
 
     /// Returns the nodes that are known to be unfit, by ascending id. `me` is this node's id.
     pub fn unfit_nodes(&self, me: u64) -> Vec<(u64, Cause)> {
-        let followers: Vec<u64> = self.reported.lock().keys().copied().collect();
-        let reports = followers.into_iter().filter_map(|node| Some((node, self.reported(node)?)));
+        let reports = self.followers.ids().into_iter().filter_map(|node| Some((node, self.reported(node)?)));
         let mut unfit: Vec<(u64, Cause)> =
             reports.chain([(me, self.own())]).filter_map(|(node, report)| Some((node, report.unfit?))).collect();
         unfit.sort_by_key(|(node, _)| *node);
@@ -317,5 +327,20 @@ pub(super) fn describe_metrics() {
     }
     for cause in Cause::ALL.map(Cause::label).into_iter().chain([PREFERENCE]) {
         counter!("katomic_leader_handovers_total", "cause" => cause).increment(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_with_or_without_the_stopping_flag_is_read_by_both_builds() {
+        let earlier = Report { room_bytes: 300, fit_ms: 7, ..Report::default() };
+        let (stopping, of_earlier_build) = (Report { is_stopping: true, ..earlier }, [0, 172, 2, 0, 0, 0, 7, 0]);
+        assert_eq!(Report::decode(&of_earlier_build), Some(earlier));
+        assert_eq!(stopping.encode(), [&of_earlier_build[..], &[1]].concat());
+        assert_eq!(Report::decode(&stopping.encode()), Some(stopping));
+        assert_eq!(Report::decode(&[]), None);
     }
 }

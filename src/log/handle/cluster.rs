@@ -63,7 +63,7 @@ impl Log {
         running.await.unwrap_or_else(|error| Err(MembershipError::Unknown(error.to_string())))
     }
 
-    /// Transfers leadership to `to`, or to the most up-to-date voter, and returns the new leader. Open transactions are
+    /// Transfers leadership to `to`, or to the best voter, and returns the new leader. Open transactions are
     /// written to the log first ([`LogOptions::transfer_drain`](crate::log::LogOptions::transfer_drain)).
     ///
     /// # Errors
@@ -84,9 +84,30 @@ impl Log {
         running.await.unwrap_or(Err(TransferError::NotElected))
     }
 
+    /// Tells the other nodes and the health checks that this node is about to stop.
+    pub(crate) fn announce_stop(&self) {
+        self.node.sequencer.fitness.note_stopping();
+    }
+
+    /// Returns whether this node is about to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.node.sequencer.fitness.own().is_stopping
+    }
+
+    /// Returns whether another node leads, and this one has led within `time`.
+    pub(crate) fn was_succeeded_within(&self, time: Duration) -> bool {
+        let (me, now_ms) = (self.node.me.node_id, crate::log::clock::now().mono_ms);
+        let history = self.node.sequencer.fitness.history.lock();
+        let has_led =
+            history.leader() == Some(me) || u128::from(history.past(now_ms, me).led_ago_ms) < time.as_millis();
+        drop(history);
+        has_led && self.node.sequencer.leader_known().is_some_and(|leader| leader != me)
+    }
+
     /// Prepares a shutdown: logs the open transactions, and transfers leadership if another node can take it. A
     /// follower waits until the leader's transactions no longer depend on it.
     pub async fn step_aside(&self) {
+        self.announce_stop();
         self.node.sequencer.leave_standby();
         if let (None, Some(runtime)) = (self.serving(), &self.node.runtime.0) {
             let membership = self.node.membership.clone();

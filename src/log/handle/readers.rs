@@ -1,11 +1,11 @@
-//! The methods of [`Log`] that say which nodes may serve consumers.
+//! The methods of [`Log`] that say which nodes may serve clients.
 
 use std::sync::Arc;
 
 use crate::egress::Egress;
 use crate::log::{Log, Member};
 use crate::os::Instant;
-use crate::types::LogIndex;
+use crate::types::{LogIndex, Term};
 
 impl Log {
     /// Returns this node's outgoing link, which Raft and the clients share.
@@ -25,9 +25,21 @@ impl Log {
         sequencer.maintenance() == Some(self.node.me.node_id) || sequencer.fitness.own().unfit.is_some()
     }
 
-    /// Returns a receiver that wakes when the clients' connections are to be closed, because the disk stalls.
+    /// Returns a receiver that wakes when the clients' connections are to be closed.
     pub(crate) fn client_releases(&self) -> tokio::sync::watch::Receiver<()> {
-        self.node.sequencer.fitness.client_releases()
+        self.node.sequencer.fitness.releases.subscribe()
+    }
+
+    /// Returns whether this node sends its clients away, because it has had no leader for longer than an election.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.node.sequencer.fitness.releases.lacks_leader()
+    }
+
+    /// Returns the term in which another node leads, or in which this one [lacks a leader](Self::lacks_leader). Returns
+    /// None during an election.
+    pub(crate) fn followed_term(&self) -> Option<Term> {
+        let (leader, term) = self.node.sequencer.leader_and_term();
+        ((leader != Some(self.node.me.node_id) && self.is_led()) || self.lacks_leader()).then_some(term)
     }
 
     /// Returns the followers to which this leader may send consumers.

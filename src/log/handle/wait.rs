@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use crate::log::Log;
 use crate::log::cluster::overview::LEADER_POLL;
+use crate::log::fitness::Cause;
 use crate::types::{LogIndex, Term};
 
 /// How often the applied index is polled, because Raft's metrics may report it late.
@@ -57,12 +58,36 @@ impl Log {
                 return;
             }
         }
-        // A leader serves only after its first commit. A producer that is sent there earlier backs off, and then has
-        // its connection closed as one from before the term. That costs librdkafka a second.
+        self.first_commit(deadline).await;
+    }
+
+    /// Waits briefly until the leader serves. A producer that is sent there earlier backs off, and then has its
+    /// connection closed as one from before the term. That costs librdkafka a second.
+    async fn first_commit(&self, deadline: Instant) {
         let (term, deadline) = (self.status().term, deadline.min(Instant::now() + FIRST_COMMIT_WITHIN));
         while self.read(|machine| machine.applied().is_none_or(|(_, of)| of < term)) && Instant::now() < deadline {
             tokio::time::sleep(LEADER_POLL / 10).await;
         }
+    }
+
+    /// Waits at most `within` until this follower has heard a leader again, or leads itself.
+    ///
+    /// A client can notice the leader's end a few milliseconds before a follower does. If it is sent back there,
+    /// franz-go asks again only after 5 s.
+    pub(crate) async fn leader_heard(&self, within: Duration) {
+        let (deadline, term) = (Instant::now() + within, self.node.sequencer.leader_and_term().1);
+        let mut heartbeat = self.node.peers.next_heartbeat();
+        // A node whose disk stalls gets few heartbeats.
+        let is_awaited = || self.is_led() && self.serving().is_none() && self.unfit() != Some(Cause::DiskStalled);
+        while is_awaited() && Instant::now() < deadline {
+            if tokio::time::timeout(LEADER_POLL, heartbeat.changed()).await.is_ok() {
+                break;
+            }
+        }
+        if self.is_led() && self.node.sequencer.leader_and_term().1 != term {
+            return self.first_commit(deadline).await;
+        }
+        self.led(deadline.saturating_duration_since(Instant::now())).await;
     }
 
     /// Returns whether this node serves as the leader, or knows another leader that is not gone.
@@ -74,16 +99,18 @@ impl Log {
         leader.is_some() && !self.node.peers.is_leader_gone()
     }
 
-    /// Waits until this node sees a leader or term other than `leader` and `term`, or stops. A node that is cut off
-    /// sees no change.
+    /// Waits until this node sees a leader or term other than `leader` and `term`, has had no leader for longer
+    /// than an election, or stops.
     pub async fn led_otherwise(&self, leader: u64, term: Term) {
         let mut metrics = self.node.raft.server_metrics();
         let mut heard = self.node.sequencer.fitness.leader_changes();
-        while self.node.sequencer.leader_and_term() == (Some(leader), term) {
+        let mut releases = self.client_releases();
+        while self.node.sequencer.leader_and_term() == (Some(leader), term) && !self.lacks_leader() {
             tokio::select! {
                 biased;
                 changed = metrics.changed() => if changed.is_err() { return },
                 _ = heard.changed() => {}
+                _ = releases.changed() => {}
             }
         }
     }

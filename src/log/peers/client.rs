@@ -150,7 +150,7 @@ impl Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let pieces = message::encode_append(&request, &self.peers.in_sync());
+        let pieces = message::encode_append(&request, &self.peers.in_sync_ranked());
         let (class, sent) = (self.class, crate::os::Instant::now());
         let (committed, follower) = (index_of(request.leader_commit), (self.target, Term(request.vote.leader_id.term)));
         self.peers.freshness.announce(committed);
@@ -159,6 +159,7 @@ impl Client {
             Ok(link) => link.exchange(message::APPEND, &pieces, ANSWER_WITHIN).await,
             Err(error) => Err(error),
         };
+        let answered = answered.inspect_err(|error| self.peers.note_failed_heartbeat(self.target, error));
         let mut frame = self.drop_on_error(answered)?;
         let result = match frame.kind {
             message::REPORT_ONLY => Err(self.unreachable(&io::Error::other("its disk does not respond"))),
@@ -347,17 +348,6 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin> Appe
     fn lost(&self, error: &io::Error) -> RPCError<TypeConfig> {
         self.link.peers.meters.errors.increment(1);
         RPCError::Unreachable(Unreachable::from_string(format!("{}: {error}", self.what)))
-    }
-}
-
-impl Peers {
-    /// Returns the in-sync voters to report to followers. Empty unless this node is the leader.
-    fn in_sync(&self) -> Vec<u64> {
-        use openraft::async_runtime::WatchReceiver;
-        let Some(raft) = self.raft.get() else { return Vec::new() };
-        let metrics = raft.metrics();
-        let metrics = metrics.borrow_watched();
-        if metrics.replication.is_some() { self.progress(&metrics).in_sync } else { Vec::new() }
     }
 }
 

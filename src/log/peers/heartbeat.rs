@@ -9,13 +9,16 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::TypeConfigExt;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::cross_check::Local;
 use super::{Peers, message};
+use crate::log::fitness::followers::Outcome;
 use crate::log::fitness::{Cause, Fitness, Report};
 use crate::log::raft::elections::SYNC_WITHIN;
 use crate::log::raft::types::{RaftMetrics, TypeConfig};
@@ -31,6 +34,7 @@ pub(super) struct Heartbeats {
     /// The end of the synced log while heartbeats are answered early, and since when it has been there.
     stuck_at: Mutex<Option<(u64, Instant)>>,
     fitness: OnceLock<Arc<Fitness>>,
+    arrivals: watch::Sender<()>,
 }
 
 impl Peers {
@@ -60,6 +64,7 @@ impl Peers {
         if request.vote.committed {
             self.fitness().hear_leader(leader.voted_for, leader.term);
         }
+        self.heartbeats.arrivals.send_replace(());
         let stalled = async {
             tokio::time::sleep(REPORT_ONLY_AFTER).await;
             while self.fitness().own().unfit != Some(Cause::DiskStalled) {
@@ -78,15 +83,44 @@ impl Peers {
 
     fn encode_own_report(&self) -> Bytes {
         let room_bytes = self.catch_up.segments().room_bytes();
-        let report = Report { room_bytes, ..self.fitness().own() };
-        postcard::to_extend(&report, Vec::new()).expect("a Vec takes any number of bytes").into()
+        Report { room_bytes, ..self.fitness().own() }.encode().into()
     }
 
     /// Records the report in the `rest` of a follower's answer to a heartbeat, if there is one.
     pub(super) fn hear_report(&self, follower: u64, rest: &[u8]) {
-        if let Ok(report) = postcard::from_bytes(rest) {
-            self.fitness().hear(follower, report);
+        self.fitness().followers.note(follower, Report::decode(rest).map_or(Outcome::Answered, Outcome::Reported));
+    }
+
+    /// Records that a heartbeat has failed. Only after a timeout can the follower still be there.
+    pub(super) fn note_failed_heartbeat(&self, follower: u64, error: &io::Error) {
+        if error.kind() != io::ErrorKind::TimedOut {
+            self.fitness().followers.note(follower, Outcome::Disconnected);
         }
+    }
+
+    /// Returns the list for a heartbeat: this leader, and the in-sync voters from the best successor on. A leader
+    /// without a quorum sends an empty one, so that its followers do not count it as a leader.
+    pub(super) fn in_sync_ranked(&self) -> Vec<u64> {
+        let Some(raft) = self.raft.get() else { return Vec::new() };
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if metrics.replication.is_none() || self.cross_check.sequencer().is_some_and(|it| it.is_alone()) {
+            return Vec::new();
+        }
+        let mut in_sync = self.progress(&metrics).in_sync;
+        let succession = self.fitness().succession.lock();
+        in_sync.sort_by_key(|id| (*id != metrics.id, succession.iter().position(|it| it == id).unwrap_or(usize::MAX)));
+        in_sync
+    }
+
+    /// Returns the list of the last heartbeat.
+    pub(in crate::log) fn succession(&self) -> Vec<u64> {
+        self.last_heard.lock().in_sync.clone()
+    }
+
+    /// Returns a receiver that wakes when a leader's heartbeat arrives.
+    pub(in crate::log) fn next_heartbeat(&self) -> watch::Receiver<()> {
+        self.heartbeats.arrivals.subscribe()
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::detours::Detour;
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities};
 use super::message::{self, Answer, Class, Hello, PeerRequest};
@@ -27,6 +28,7 @@ pub struct Link {
     next_id: u64,
     /// A write was started and not finished, so the peer could not parse another frame.
     pub(super) torn: bool,
+    detour: Option<Arc<Detour>>,
     _counted: Counted,
 }
 
@@ -45,7 +47,10 @@ impl Link {
     /// As for [`Link::open`].
     pub async fn to(peers: Arc<Peers>, target: u64, node: &Node, class: Class) -> io::Result<Self> {
         let node = peers.current_addresses(target, node);
-        Self::connect(peers, (Some(target), node.directory), &node.rpc, class).await
+        let detour = peers.detours.of(target, &node.rpc);
+        let address = detour.as_ref().map_or(&node.rpc, |detour| &detour.address);
+        let link = Self::connect(peers.clone(), (Some(target), node.directory), address, class).await;
+        Ok(Self { detour, ..link.inspect_err(|_| peers.detours.note_unreached(target))? })
     }
 
     async fn connect(
@@ -60,7 +65,7 @@ impl Link {
         let hello = Hello { version: mine.version_min(), class, cluster_id, from, to, directory };
         let (reader, writer, agreement) = open(peers.transport(), address, &hello, mine).await?;
         let counted = Counted::new(&peers);
-        Ok(Self { peers, reader, writer, agreement, next_id: 0, torn: false, _counted: counted })
+        Ok(Self { peers, reader, writer, agreement, next_id: 0, torn: false, detour: None, _counted: counted })
     }
 
     /// Returns the protocol version of this connection, and what the peer can do.
@@ -81,6 +86,9 @@ impl Link {
     pub(super) async fn send(&mut self, kind: u8, pieces: &[Bytes]) -> io::Result<u64> {
         if std::mem::replace(&mut self.torn, true) {
             return Err(io::Error::new(io::ErrorKind::BrokenPipe, "an earlier message was cut short"));
+        }
+        if self.detour.as_deref().is_some_and(Detour::is_withdrawn) {
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "the member's name leads to another process"));
         }
         self.next_id += 1;
         let bytes = frame::write_steadily(&mut self.writer, kind, self.next_id, pieces, WRITE_WITHIN).await?;

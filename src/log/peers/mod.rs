@@ -12,12 +12,14 @@
 //!   never wait behind data. Votes and leadership transfers use a third.
 //! - Every call has a deadline. A stream that waits longer than [`ANSWER_WITHIN`] for a response is reopened with a
 //!   longer deadline, in case the peer's disk is slow.
-//! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients.
+//! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients. Their order is
+//!   that in which they stand for election if the leader fails.
 
 pub mod addresses;
 pub mod catch_up;
 pub mod client;
 pub(super) mod cross_check;
+pub(super) mod detours;
 pub mod frame;
 mod freshness;
 pub(crate) mod handshake;
@@ -96,6 +98,7 @@ pub struct Peers {
     last_heard: Mutex<LastHeard>,
     /// The address overrides of members that have moved.
     book: AddressOverrides,
+    pub(in crate::log) detours: detours::Detours,
     features: Features,
     cross_check: CrossCheck,
     /// What the archiver last published.
@@ -203,6 +206,7 @@ impl Peers {
             removed: AtomicBool::new(false),
             last_heard: Mutex::default(),
             book: AddressOverrides::default(),
+            detours: detours::Detours::default(),
             features: Features::default(),
             cross_check: CrossCheck::default(),
             elections: Elections::default(),
@@ -426,7 +430,8 @@ impl Peers {
         let unfit = self.fitness().unfit_nodes(self.identity.node_id).into_iter();
         let unfit = unfit.map(|(node_id, cause)| store_report::UnfitNode { node_id, cause }).collect();
         let overloaded = self.fitness().overloaded();
-        store_report::StoreReport { reads, unfit, overloaded, ..self.store_report.lock().clone() }
+        let stopped = self.fitness().own().is_stopping.then_some(self.identity.node_id).into_iter().collect();
+        store_report::StoreReport { reads, unfit, overloaded, stopped, ..self.store_report.lock().clone() }
     }
 
     /// Returns the number of open peer connections, incoming and outgoing.

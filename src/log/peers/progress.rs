@@ -1,4 +1,5 @@
-//! Decides which voters are in sync: those that answer, and whose [lag](crate::log::raft::commit_times) is short.
+//! Decides which voters are in sync: those that answer, and whose [lag](crate::log::raft::commit_times) is short. One
+//! that is stopping, or whose connection has closed, is out of sync at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,7 +48,10 @@ impl Progress {
 
 /// Computes the followers' progress on the leader. It does not take the sequencer's mutex.
 pub(in crate::log) fn progress_at_leader(sequencer: &Sequencer, metrics: &RaftMetrics) -> Progress {
-    Progress::of(metrics, |matched| sequencer.lag(metrics, matched).is_some_and(|lag| lag.time < IN_SYNC_WITHIN))
+    let is_close = |matched| sequencer.lag(metrics, matched).is_some_and(|lag| lag.time < IN_SYNC_WITHIN);
+    let mut progress = Progress::of(metrics, is_close);
+    progress.in_sync.retain(|node| !sequencer.fitness.followers.has_left(*node));
+    progress
 }
 
 /// Computes the followers' progress from the leader's Raft metrics alone. They do not show the age of an entry, so a
@@ -61,7 +65,9 @@ impl Peers {
     /// Returns the replication progress on the leader. Other nodes return only the last reported in-sync voters.
     pub fn progress(&self, metrics: &RaftMetrics) -> Progress {
         if !self.leads(metrics) {
-            return Progress { in_sync: self.last_heard.lock().in_sync(self.identity.node_id), ..Progress::default() };
+            let mut in_sync = self.last_heard.lock().in_sync(self.identity.node_id);
+            in_sync.sort_unstable();
+            return Progress { in_sync, ..Progress::default() };
         }
         let mut progress = match self.cross_check.sequencer() {
             Some(sequencer) => progress_at_leader(sequencer, metrics),

@@ -24,7 +24,7 @@ use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_
 use crate::config::open_files::Port;
 use crate::log::raft::types::{self, LogId, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
-use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive};
+use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive, peer_ip};
 use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
 use crate::segments::Segments;
@@ -82,7 +82,7 @@ pub(in crate::log) async fn secure(
 }
 
 async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &Arc<Peers>) -> io::Result<()> {
-    let (_counted, socket) = (Counted::new(peers), descriptor(&stream));
+    let (_counted, socket, source) = (Counted::new(peers), descriptor(&stream), peer_ip(&stream));
     let (mut reader, mut writer) = secure(stream, address, peers.transport()).await?;
     let (hello, caller) = hello_with_capabilities(&mut reader).await?;
     let mine = peers.features.capabilities();
@@ -95,6 +95,9 @@ async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &A
         }
     };
     tracing::trace!(from = hello.from, class = ?hello.class, version = agreement.version, "a peer is connected");
+    if let Some(source) = source.filter(|_| hello.cluster_id.is_some() && peers.named().contains_key(&hello.from)) {
+        peers.detours.note_call(hello.from, source);
+    }
     frame::write(&mut writer, message::WELCOME, 0, &[mine.encode()]).await?;
     if matches!(hello.class, Class::Append | Class::Heartbeat) && !peers.cross_check.may_follow(hello.from).await {
         return Ok(());
@@ -352,7 +355,10 @@ async fn answer(peers: &Arc<Peers>, ask: PeerRequest, attached: Bytes) -> (Answe
         PeerRequest::PreVote(ballot) => vote(peers, raft, ballot, true).await,
         PeerRequest::CrossCheck(report) => peers.cross_check.answer(peers, report),
         PeerRequest::TransferLeader { from, to, last } => match types::decode_vote(&from) {
-            Some(from) => take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await,
+            Some(from) => {
+                peers.fitness().history.lock().note_transfer(from.leader_id.term);
+                take_over(raft, TransferLeaderRequest::new(from, to, last.map(message::of_id))).await
+            }
             None => Answer::No("a vote that cannot be decoded".to_owned()),
         },
         PeerRequest::Offer { vote, offer, from, address } => match types::decode_vote(&vote) {

@@ -29,6 +29,8 @@ pub struct StoreReport {
     pub overloaded: Option<Cause>,
     /// By node: the age of the oldest committed entry that it lacks. Only the leader knows it.
     pub lag_ms: BTreeMap<u64, u64>,
+    /// The nodes that are stopping, or have refused the connection that asked for their report.
+    pub stopped: Vec<u64>,
 }
 
 /// A node that should not lead.
@@ -95,6 +97,7 @@ impl StoreReport {
         self.unfit.dedup_by_key(|node| node.node_id);
         self.overloaded = self.overloaded.or(other.overloaded);
         self.lag_ms.extend(other.lag_ms);
+        self.stopped.extend(other.stopped);
         if self.missing.is_empty() {
             (self.missing, self.missing_records) = (other.missing, other.missing_records);
         }

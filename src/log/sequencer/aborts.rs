@@ -3,7 +3,7 @@
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
-use super::Sequencer;
+use super::{Sequencer, State};
 use crate::config::limits::{ABORTED_ROWS_MAX, CROWDED_ABORTED_ROWS};
 use crate::config::log_throttle::LogThrottle;
 use crate::leader::request::Request;
@@ -43,19 +43,27 @@ impl LogBudget {
 
 /// The log of aborted transactions.
 #[derive(Debug, Default)]
-pub(super) struct AbortLog(LogBudget);
+pub(super) struct AbortLog {
+    budget: LogBudget,
+    /// Aborts that are not reported yet. An open transaction has at most one, and none opens without a quorum.
+    held: Vec<(std::sync::Arc<str>, AbortCause)>,
+    /// By cause: the leader's counts when its aborts were last taken.
+    taken: [u64; AbortCause::ALL.len()],
+    /// By cause: the aborts that were reported.
+    counts: [u64; AbortCause::ALL.len()],
+}
 
 impl AbortLog {
     /// Logs these aborts. Once a window has ended, also logs how many of its warnings were left out.
     pub fn write(&mut self, now_ms: u64, aborts: &[(std::sync::Arc<str>, AbortCause)]) {
-        if let Some(suppressed) = self.0.take_suppressed(now_ms) {
+        if let Some(suppressed) = self.budget.take_suppressed(now_ms) {
             tracing::warn!(
                 suppressed,
                 "more transactions were aborted; katomic_txn_broker_aborts_total has the causes"
             );
         }
         for (id, cause) in aborts {
-            if self.0.admits(now_ms) {
+            if self.budget.admits(now_ms) {
                 let (cause, remedy) = (cause.name(), cause.remedy());
                 tracing::warn!(transactional_id = ?id, cause, remedy, "the broker aborted a transaction");
             }
@@ -64,6 +72,29 @@ impl AbortLog {
 }
 
 impl Sequencer {
+    /// Logs and counts the leader's aborts and expired members. A leader that may be deposed holds them back, because
+    /// its successor can recover and commit the same transactions.
+    pub(super) fn report_events(&self, state: &mut State, now_ms: u64) {
+        let (new, expired_members) = state.leader.take_events();
+        state.aborts.held.extend(new);
+        let is_due = !state.aborts.held.is_empty() && !self.may_be_deposed(state);
+        let aborts = if is_due { std::mem::take(&mut state.aborts.held) } else { Vec::new() };
+        if is_due {
+            let (totals, AbortLog { taken, counts, .. }) = (state.leader.staging_stats().aborts, &mut state.aborts);
+            for ((count, taken), total) in counts.iter_mut().zip(taken).zip(totals) {
+                *count += total - std::mem::replace(taken, total);
+            }
+        }
+        state.aborts.write(now_ms, &aborts);
+        state.events.write(now_ms, &expired_members);
+    }
+
+    /// Drops the aborts that were held back until the end of the term. The next leader reports what it cannot recover.
+    pub(super) fn forget_held_aborts(state: &mut State) {
+        state.aborts.held.clear();
+        state.aborts.taken = state.leader.staging_stats().aborts;
+    }
+
     /// Gives the next commit of this id the abortable error.
     pub(in crate::log) fn abort_next_commit(&self, transactional_id: &str) -> Result<(), Refusal> {
         self.state.lock().leader.abort_next_commit(&self.replica.read(), transactional_id)
@@ -99,6 +130,11 @@ impl Sequencer {
         self.state.lock().leader.staging_stats()
     }
 
+    /// Returns the number of reported aborts of each cause.
+    pub(in crate::log) fn reported_aborts(&self) -> [u64; AbortCause::ALL.len()] {
+        self.state.lock().aborts.counts
+    }
+
     /// Publishes the counts of logged, moved and aborted transactions, and of the receipts of atomic writes.
     pub(in crate::log) fn publish_staging_metrics(&self) {
         self.publish_standby_metrics();
@@ -111,7 +147,7 @@ impl Sequencer {
         counter!("katomic_dedupe_stored_duplicates_total").absolute(stats.stored_duplicates);
         gauge!("katomic_txn_logged_bytes").set(stats.logged_bytes as f64);
         gauge!("katomic_txn_aborted_rows").set(self.replica.segments().aborted_rows() as f64);
-        for (cause, count) in AbortCause::ALL.into_iter().zip(stats.aborts) {
+        for (cause, count) in AbortCause::ALL.into_iter().zip(self.reported_aborts()) {
             counter!("katomic_txn_broker_aborts_total", "cause" => cause.name()).absolute(count);
         }
         let (count, bytes, evicted) = self.replica.read().receipts().usage();
@@ -153,9 +189,9 @@ mod tests {
     #[test]
     fn transaction_aborts_are_logged_up_to_a_rate_limit_and_the_rest_are_counted() {
         let mut log = AbortLog::default();
-        let admitted = (0..LINES_PER_WINDOW + 7).filter(|_| log.0.admits(1_000)).count();
-        assert_eq!((admitted, log.0.suppressed), (LINES_PER_WINDOW as usize, 7));
+        let admitted = (0..LINES_PER_WINDOW + 7).filter(|_| log.budget.admits(1_000)).count();
+        assert_eq!((admitted, log.budget.suppressed), (LINES_PER_WINDOW as usize, 7));
         log.write(1_000 + WINDOW_MS, &[("t".into(), AbortCause::TimedOut)]);
-        assert_eq!((log.0.logged, log.0.suppressed), (1, 0));
+        assert_eq!((log.budget.logged, log.budget.suppressed), (1, 0));
     }
 }

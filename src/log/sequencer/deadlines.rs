@@ -60,7 +60,12 @@ impl Sequencer {
             self.event(&mut state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
         }
         let now_ms = clock::now().mono_ms;
-        if state.leader.next_deadline_ms().is_some_and(|deadline| deadline <= now_ms) {
+        // Clients that are silent here may have gone on at a new leader.
+        state.awaits_lease = self.may_be_deposed(&state);
+        if state.awaits_lease {
+            self.lease.await_renewal();
+        }
+        if leader_deadline(&state).is_some_and(|deadline| deadline <= now_ms) {
             Self::excuse_queued(&mut state, now_ms);
             self.event(&mut state, |leader, machine, now| leader.handle_timeout(machine, now));
         } else {
@@ -107,5 +112,9 @@ pub(super) type Deadlines = BTreeSet<(u64, Ticket)>;
 
 fn next_deadline(state: &State) -> Option<u64> {
     let proposal = state.deadlines.first().map(|(deadline_ms, _)| *deadline_ms);
-    earliest([proposal, state.poll_ms, state.leader.next_deadline_ms()])
+    earliest([proposal, state.poll_ms, leader_deadline(state)])
+}
+
+fn leader_deadline(state: &State) -> Option<u64> {
+    state.leader.next_deadline_ms().filter(|_| !state.awaits_lease)
 }

@@ -51,6 +51,7 @@ pub mod in_flight;
 mod lag;
 mod pieces;
 mod queries;
+mod quorum;
 pub(super) mod recovery;
 mod replies;
 mod requests;
@@ -129,6 +130,8 @@ struct State {
     began: Sent,
     /// When the timer last ran.
     timer_ran: Sent,
+    /// The leader's timeouts wait, because its lease has run out.
+    awaits_lease: bool,
     /// The quorum is lost, so requests are refused.
     lost: bool,
     next_token: u64,
@@ -180,6 +183,7 @@ impl Sequencer {
             term: None,
             began: Sent::now(),
             timer_ran: Sent::now(),
+            awaits_lease: false,
             lost: false,
             next_token: 0,
             waiting: BTreeMap::new(),
@@ -307,9 +311,7 @@ impl Sequencer {
         drop(machine);
         self.send_group_if_due(state);
         self.release(state, now);
-        let (aborts, expired_members) = state.leader.take_events();
-        state.aborts.write(now.mono_ms, &aborts);
-        state.events.write(now.mono_ms, &expired_members);
+        self.report_events(state, now.mono_ms);
         if let TransferStep::Draining(drained) = &state.transfer
             && state.leader.is_drained()
         {
@@ -371,6 +373,7 @@ impl Sequencer {
         self.publish_serving(state);
         state.proposals.clear();
         state.events.end_term();
+        Self::forget_held_aborts(state);
         state.deadlines.clear();
         self.refuse_held(state);
         self.end_admission(state);
@@ -423,30 +426,6 @@ impl Sequencer {
     /// Records a new client connection.
     pub fn accepted(&self, connection: ConnectionId) {
         self.newest.fetch_max(connection.0, Ordering::Relaxed);
-    }
-
-    fn publish_serving(&self, state: &State) {
-        let served = state.term.filter(|_| !state.lost);
-        self.alone.store(state.term.is_some() && state.lost, Ordering::Relaxed);
-        self.serving.store(served.map_or(0, |term| term.0), Ordering::Release);
-        if state.lost {
-            self.in_flight.look_again();
-        }
-    }
-
-    /// Returns the term being served while the lease is valid. Earlier reads in that term saw the newest state.
-    pub fn leased(&self) -> Option<Term> {
-        self.serving().filter(|term| self.lease.is_valid(*term))
-    }
-
-    /// Returns whether Raft reports this node as the leader although it has lost its quorum.
-    pub fn is_alone(&self) -> bool {
-        self.alone.load(Ordering::Relaxed)
-    }
-
-    /// Returns the term in which this node serves requests.
-    pub fn serving(&self) -> Option<Term> {
-        Some(self.serving.load(Ordering::Acquire)).filter(|term| *term > 0).map(Term)
     }
 
     /// Returns the node in maintenance, according to the applied state.

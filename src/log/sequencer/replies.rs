@@ -7,14 +7,12 @@
 //!   are then refused too, until a quorum responds again. The node keeps its term and its open transactions meanwhile.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::pieces::Recipient;
 use super::timed_mutex::Defers;
 use super::{Sequencer, State};
 use crate::leader::outbox::{Change, OutboxNote};
 use crate::leader::request::{Response, Token};
-use crate::log::fatal::AbortOnPanic;
 use crate::log::metrics::LogMetrics;
 use crate::log::raft::lease::{LOST_MS, Sent};
 use crate::log::standby::Subscription;
@@ -189,50 +187,6 @@ impl Sequencer {
         state.lease_requested = false;
         for held in std::mem::take(&mut state.held) {
             self.send_to(state, held.waiting, Response::Refused(Refusal::NotLeader));
-        }
-    }
-
-    /// Tracks the loss and return of the quorum. On a loss, the results of proposals in flight become unknown, and all
-    /// other waiting requests are refused with `NotLeader`.
-    pub(super) fn follow_quorum(self: &Arc<Self>, state: &mut State) {
-        let Some(term) = state.term else {
-            // A leader whose first entry reaches no quorum never starts its term, but Raft still reports it as leader.
-            let alone = state.leading.is_some_and(|term| self.lease.is_lost(term, state.elected));
-            return self.alone.store(alone, Ordering::Relaxed);
-        };
-        // During a handover, the leader revokes its lease on purpose.
-        if state.transfer.is_handing_over() {
-            return;
-        }
-        let lost = self.lease.is_lost(term, state.began);
-        if lost == state.lost {
-            return;
-        }
-        let _guard = AbortOnPanic;
-        state.lost = lost;
-        self.publish_serving(state);
-        if !lost {
-            return tracing::info!(term = term.0, "the quorum is back; this node serves requests again");
-        }
-        tracing::warn!(term = term.0, "the quorum is lost; this node refuses requests");
-        self.lease.await_renewal();
-        self.refuse_held(state);
-        self.refuse_queued(state);
-        let waits = state.proposals.iter_mut().filter(|(_, unknown)| !**unknown);
-        let tickets: Vec<_> = waits
-            .map(|(ticket, unknown)| {
-                *unknown = true;
-                *ticket
-            })
-            .collect();
-        state.deadlines.clear();
-        for ticket in tickets {
-            self.event(state, |leader, machine, now| leader.fate_unknown(machine, now, ticket));
-        }
-        // Refuse the rest, such as group members that wait for a rebalance. The leader's later responses are dropped.
-        state.refused_before = Token(state.next_token);
-        for waiting in std::mem::take(&mut state.waiting).into_values() {
-            self.send_to(state, waiting, Response::Refused(Refusal::NotLeader));
         }
     }
 }

@@ -256,6 +256,11 @@ pub(crate) fn descriptor(_: &TcpStream) -> Option<std::os::fd::RawFd> {
     None
 }
 
+/// Returns None: simulated hosts have only names.
+pub(crate) fn peer_ip(_: &TcpStream) -> Option<std::net::IpAddr> {
+    None
+}
+
 /// Does nothing: a simulated connection is never lost without a reset.
 pub(crate) fn keep_alive(_: &TcpStream) -> io::Result<()> {
     Ok(())

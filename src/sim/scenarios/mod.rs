@@ -11,8 +11,10 @@ mod groups;
 mod lag;
 mod latency;
 mod outbox;
+mod releases;
 mod requests;
 mod standby;
+mod succession;
 mod terms;
 mod unfit;
 

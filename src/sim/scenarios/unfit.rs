@@ -9,7 +9,7 @@ use super::super::lasting::{must_read_old_records, must_write, must_write_bulk};
 use super::*;
 
 /// Returns a cluster that node 0 leads, in which every node may stand. The racks are `a`, `b`, `c` and so on.
-fn cluster(nodes: usize) -> Stage {
+pub(super) fn cluster(nodes: usize) -> Stage {
     let mut stage = Stage::build_with(settings(), &vec![Staging::Auto; nodes], None, name_rack);
     let conn = stage.open(0);
     stage.create(conn, "out", 1);
@@ -18,11 +18,11 @@ fn cluster(nodes: usize) -> Stage {
     stage
 }
 
-fn name_rack(options: &mut LogOptions) {
+pub(super) fn name_rack(options: &mut LogOptions) {
     options.me.rack = Some(char::from(b'a' + options.me.node_id as u8 - 1).to_string());
 }
 
-fn leader(stage: &Stage) -> NodeId {
+pub(super) fn leader(stage: &Stage) -> NodeId {
     stage.world.serving().expect("a node leads").1
 }
 
@@ -30,14 +30,14 @@ fn unfit(stage: &Stage, node: NodeId) -> Vec<(u64, &'static str)> {
     stage.world.with(node, simulation::unfit_nodes).expect("it runs")
 }
 
-fn set(stage: &mut Stage, name: &str, value: &str) {
+pub(super) fn set(stage: &mut Stage, name: &str, value: &str) {
     let conn = stage.open(leader(stage));
     let change = ConfigChange { resource: ConfigResource::Broker, name: name.into(), value: Some(value.into()) };
     stage.must(conn, Request::AlterConfigs(vec![change]));
 }
 
 /// Writes twice a second until a node other than `node` serves, which must happen in time. Returns that node.
-fn write_until_relieved(stage: &mut Stage, node: NodeId, within_ms: u64) -> NodeId {
+pub(super) fn write_until_relieved(stage: &mut Stage, node: NodeId, within_ms: u64) -> NodeId {
     for _ in 0..within_ms / 500 {
         let conn = stage.world.open(PROBE, node);
         stage.send_bytes(conn, 0);
@@ -49,7 +49,7 @@ fn write_until_relieved(stage: &mut Stage, node: NodeId, within_ms: u64) -> Node
 }
 
 /// Writes twice a second, and demands that the leader and the term stay.
-fn must_stay(stage: &mut Stage, ms: u64) {
+pub(super) fn must_stay(stage: &mut Stage, ms: u64) {
     let (term, node) = stage.world.serving().expect("a node leads");
     for _ in 0..ms / 500 {
         let conn = stage.world.open(PROBE, node);

@@ -7,7 +7,7 @@
 //!   (KIP-700). v10 adds topic ids (KIP-516), and v12 can request topics by id.
 //! - An automatically created topic is created before the response, which then describes it. Kafka instead returns
 //!   UNKNOWN_TOPIC_OR_PARTITION and lets the client retry. Kafka's internal topics are never created automatically.
-//! - While no leader is known, the response waits briefly for one ([`Cluster::led`](crate::api::view::Cluster::led)).
+//! - A follower first waits for the leader's next heartbeat, or briefly for a new leader.
 //! - `throttle_time_ms` is always 0, since there are no quotas. The top-level error of v13 (KIP-1102) is never set.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -102,9 +102,9 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         encode(&api.log.read(response), version)
     };
     if new.is_empty() {
-        if asks_for_leaders && api.cluster.awaits_leader() {
+        if asks_for_leaders && api.doubts_leader() {
             return Ok(Reply::later(async move {
-                api.cluster.led().await;
+                api.cluster.confirm_leader().await;
                 Some(respond(&api, &failed))
             }));
         }

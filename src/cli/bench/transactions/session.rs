@@ -168,7 +168,9 @@ impl Session {
         self.nodes.iter_mut().for_each(|(_, client)| *client = None);
         match error.kind() {
             ErrorKind::Refused => Failure::Final(error.into()),
-            ErrorKind::Denied | ErrorKind::TooOld | ErrorKind::Other => Failure::Transient(error.into()),
+            ErrorKind::Denied | ErrorKind::TooOld | ErrorKind::NoLeader | ErrorKind::Other => {
+                Failure::Transient(error.into())
+            }
         }
     }
 

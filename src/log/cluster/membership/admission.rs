@@ -52,7 +52,7 @@ impl Membership {
         if let Some((id, _)) = self.peers.named().iter().find(|(_, known)| is_lost(known)) {
             return Err(not(format!(
                 "member {id} has that address, with another data directory. If that directory is lost, run `katomic \
-                 cluster remove {id}`; this node then joins"
+                 cluster remove {id}` at one of the other nodes; this node then joins"
             )));
         }
         self.admit(None, found).await

@@ -153,7 +153,10 @@ impl Membership {
         self.transfer.run(to).await.map_err(|error| match error {
             Error::NotLeader => MembershipError::NoLeader,
             Error::Busy => MembershipError::Busy,
-            Error::NobodyElse => MembershipError::LastVoter(self.me()),
+            Error::NobodyElse => match self.raft.voter_ids().find(|id| *id != self.me()) {
+                Some(stopped) => MembershipError::NotInSync(stopped),
+                None => MembershipError::LastVoter(self.me()),
+            },
             Error::NotAVoter(id) => MembershipError::NotAVoter(id),
             Error::InMaintenance(id) => MembershipError::InMaintenance(id),
             Error::NotInSync(id) => MembershipError::NotInSync(id),

@@ -190,6 +190,11 @@ impl Lease {
         (sent_us > 0 && self.term.load(Ordering::Acquire) == term.0).then_some(sent_us)
     }
 
+    /// Returns whether a quorum has accepted a request of `term` that was sent in the last `ms` milliseconds.
+    pub(in crate::log) fn was_accepted_within(&self, term: Term, ms: u64) -> bool {
+        self.sent_us(term).is_some_and(|sent_us| within(sent_us, ms))
+    }
+
     /// Requests that the next renewal wakes [`Lease::renewed`].
     pub fn await_renewal(&self) {
         self.awaited.store(true, Ordering::Release);

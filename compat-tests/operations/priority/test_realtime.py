@@ -1,0 +1,31 @@
+"""A node with real-time threads still notices that its other threads lack CPU time, and says if it gets no priority."""
+
+import os
+
+from harness import Node
+from pytest import mark
+
+REALTIME = ["katomic.threads.realtime=true"]
+pytestmark = [mark.stage("realtime"), mark.extended, mark.needs("root", "taskset", "prlimit", "setpriv")]
+
+
+def test_a_niced_node_beside_busy_loops_is_unfit(case):
+    on_one_core = ["taskset", "-c", min(os.sched_getaffinity(0))]
+    node = Node(case, REALTIME).start()
+    threads = [int(thread) for thread in os.listdir(f"/proc/{node.pid}/task")]
+    assert any(os.sched_getscheduler(thread) & ~os.SCHED_RESET_ON_FORK == os.SCHED_RR for thread in threads)
+    node.kill()
+    node.program = [*on_one_core, "nice", "-n", 19, *node.program]
+    node.start()
+    for number in range(2):
+        case.spawn(f"loop-{number}", [*on_one_core, "sh", "-c", "while :; do :; done"])
+    case.spawn("load", [case.binary, "bench", "--bootstrap", node.kafka])
+    case.wait("the verdict", lambda: node.process.lines("unfit to lead"), every=1)
+    assert "cpu_starved" in node.process.lines("unfit to lead")[0]
+
+
+def test_a_node_that_gets_no_priority_warns(case):
+    node = Node(case, REALTIME)
+    node.program = ["prlimit", "--rtprio=0", "setpriv", "--bounding-set=-sys_nice", *node.program]
+    [line] = node.start().process.lines("katomic.threads.realtime has no effect")
+    assert "WARN" in line
