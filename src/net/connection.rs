@@ -15,7 +15,7 @@ use std::any::Any;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::RawFd;
+use std::os::fd::{BorrowedFd, RawFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use socket2::SockRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Sleep;
 
@@ -82,6 +83,8 @@ pub struct Connection<S> {
     /// It is dropped before the stream, so that a closed socket is not sampled.
     write_queue: WriteQueue,
     stream: Stream,
+    /// The socket below `stream`.
+    socket: Option<RawFd>,
     peer: SocketAddr,
     service: S,
     caller: Arc<Caller>,
@@ -95,6 +98,9 @@ pub struct Connection<S> {
     ready_bytes: usize,
     /// Why the connection is closing. Once it is set, nothing more is read.
     ending: Option<End>,
+    /// Whether dropping the connection resets it, as when its client is sent away. If a connection is merely closed
+    /// before its first response, franz-go takes that for a missing login, and fails the request instead of retrying.
+    is_reset: bool,
     /// When a byte last moved in either direction.
     last_active: Instant,
     /// When the client last read response bytes, or the write queue last became non-empty.
@@ -124,6 +130,7 @@ impl<S: Service> Connection<S> {
         }
         Self {
             stream,
+            socket,
             peer,
             service,
             caller,
@@ -138,6 +145,7 @@ impl<S: Service> Connection<S> {
             ready_bytes: 0,
             write_queue: WriteQueue::new(answers, sender),
             ending: None,
+            is_reset: true,
             last_active: Instant::now(),
             last_taken: Instant::now(),
             timer: Box::pin(tokio::time::sleep(tick)),
@@ -397,9 +405,22 @@ impl<S: Service> Future for Connection<S> {
             (Ok(()), Some(end)) => end.log(peer, client_id),
             (Ok(()), None) => {}
         }
-        // TLS sends its closing alert if the socket takes it at once.
-        let _ = Pin::new(self.stream.io()).poll_shutdown(cx);
+        self.is_reset = matches!(self.ending, Some(End::Unanswerable { .. })) && self.service.turns_clients_away();
+        if !self.is_reset {
+            // TLS sends its closing alert if the socket takes it at once.
+            let _ = Pin::new(self.stream.io()).poll_shutdown(cx);
+        }
         Poll::Ready(())
+    }
+}
+
+impl<S> Drop for Connection<S> {
+    fn drop(&mut self) {
+        if let Some(socket) = self.socket.filter(|_| self.is_reset) {
+            // SAFETY: `self.stream` owns the descriptor, and is dropped after this.
+            let socket = unsafe { BorrowedFd::borrow_raw(socket) };
+            let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
+        }
     }
 }
 

@@ -160,11 +160,21 @@ pub trait Service: Clone + Send + Unpin + 'static {
     /// Notifies the service that this many connections are closed for [`Self::releases`].
     #[doc(hidden)]
     fn released(&self, _connections: usize) {}
+
+    /// Returns whether requests go unanswered so that their clients try another node.
+    #[doc(hidden)]
+    fn turns_clients_away(&self) -> bool {
+        false
+    }
 }
 
 impl Service for Api {
     fn released(&self, connections: usize) {
         self.count_released(connections);
+    }
+
+    fn turns_clients_away(&self) -> bool {
+        Api::turns_clients_away(self)
     }
 
     fn releases(&self) -> Option<watch::Receiver<()>> {

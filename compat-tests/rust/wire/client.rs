@@ -109,6 +109,11 @@ impl Client {
             Err(error) => error.kind() != std::io::ErrorKind::WouldBlock,
         }
     }
+
+    /// Waits for the connection's end, and returns whether it was a reset.
+    pub fn is_reset(&mut self) -> bool {
+        self.stream.read(&mut [0; 1]).is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionReset)
+    }
 }
 
 /// Returns the ApiVersions request by which a client names its software.

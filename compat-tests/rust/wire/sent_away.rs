@@ -101,7 +101,7 @@ fn a_node_without_a_majority_sends_clients_away_and_commands_name_the_cause() {
         let others = (1..=3).filter(|node| *node != left);
         others.clone().for_each(|node| cluster.kill(node));
 
-        assert!(idle.is_closed());
+        assert!(idle.is_reset());
         let began = Instant::now();
         Reply::read(kept_alive).expect("the response, and the end of the connection");
         let asked = http::begin(&http, "GET /v1/groups/g/offsets", "HTTP/1.1", &["Host: a"], "").unwrap();
@@ -113,7 +113,8 @@ fn a_node_without_a_majority_sends_clients_away_and_commands_name_the_cause() {
         }
         let mut franz_go = cluster.connect(left).unwrap().introduced("kgo");
         assert_eq!(heartbeat(&mut franz_go), Some(E::NotCoordinator.code()));
-        assert!(metadata(&mut franz_go).is_none());
+        franz_go.send(&m::MetadataRequest::default().with_topics(None), 12);
+        assert!(franz_go.is_reset(), "franz-go would take a plain close for a missing login");
         assert!(sent_away(&cluster, left, "no_leader") >= 4.0);
 
         let all = format!("{kafka},{}", cluster.kafka_addresses().join(","));

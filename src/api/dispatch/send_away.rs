@@ -32,7 +32,7 @@ fn closed() -> Reply {
 }
 
 impl Api {
-    fn turns_clients_away(&self) -> bool {
+    pub(crate) fn turns_clients_away(&self) -> bool {
         self.log.lacks_leader() && !self.is_session
     }
 
