@@ -56,7 +56,8 @@ pub async fn ready(State(state): State<AdminState>) -> (StatusCode, Json<Value>)
 /// The parameters of `/v1/status/ready`.
 #[derive(Deserialize)]
 pub(super) struct Readiness {
-    /// Also fail on a follower that has been out of sync for seconds. A disruption budget counts only readiness.
+    /// Also fail on a follower that has been out of sync for seconds, and while DNS lacks a new node's address. A
+    /// disruption budget counts only readiness.
     #[serde(default)]
     in_sync: bool,
 }
@@ -64,13 +65,14 @@ pub(super) struct Readiness {
 /// `/v1/status/ready` with its parameters. Load alone cannot fail a majority, because a leader commits only what a
 /// majority has.
 pub(super) async fn ready_as(state: State<AdminState>, Query(wanted): Query<Readiness>) -> (StatusCode, Json<Value>) {
-    let lags = state.rooms.get().is_some_and(|rooms| !rooms.log.is_current());
+    let log = state.rooms.get().map(|rooms| rooms.log.clone());
     let (code, mut answer) = ready(state).await;
-    if code == StatusCode::OK && wanted.in_sync && lags {
-        answer["status"] = json!("out of sync");
-        return (StatusCode::SERVICE_UNAVAILABLE, answer);
-    }
-    (code, answer)
+    answer["status"] = match log.filter(|_| code == StatusCode::OK && wanted.in_sync) {
+        Some(log) if !log.is_current() => json!("out of sync"),
+        Some(log) if log.awaits_dns().await => json!("its name does not lead to it yet"),
+        _ => return (code, answer),
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, answer)
 }
 
 /// `/v1/status/live`

@@ -62,10 +62,12 @@ fn a_member_is_reached_at_the_address_from_which_it_calls_until_its_name_works()
     until("the other follower reaches it too", || {
         katomic("cluster status").admin(&named.second.admin).run().is_ok && named.second.log().contains(DETOUR)
     });
+    assert!(has_status(&named.member.admin, "ready") && !has_status(&named.member.admin, "ready?in_sync=true"));
 
     named.member.terminate();
     named.member.start(&named.member_at("127.0.0.2"));
     until("the member is in sync under its name", || named.status().is_some());
+    assert!(has_status(&named.member.admin, "ready?in_sync=true"));
 }
 
 #[test]

@@ -3,19 +3,50 @@
 //! A copy of the member's directory may call under the same name, so the name always decides. A
 //! [detour](crate::log::peers::detours) is taken only if no such member answers under the name, and if the caller
 //! passes the checks of an [address change](super::address_change). It ends as soon as the name works.
+//!
+//! Clients have no detours. So a node also checks its own name, before it lets a drain stop the next node.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use super::address_change::{LOST_AFTER, check_claim};
 use super::membership::{CHECK_EVERY, Membership, MembershipError};
 use crate::config::address::Address;
 use crate::config::log_throttle::LogThrottle;
 use crate::log::entry::Node;
-use crate::log::peers::detours::Detour;
+use crate::log::peers::detours::{Detour, OwnName};
+use crate::os::Instant;
+
+/// How long a node waits for DNS to have its address. Behind some NATs, it cannot reach its own name at all.
+const NAMED_WITHIN: Duration = Duration::from_secs(60);
+/// A name must work this often in a row, because each DNS server has a cache of its own.
+const LOOKUPS: usize = 5;
+/// It is below the timeout of a probe.
+const LOOKUPS_WITHIN: Duration = Duration::from_secs(2);
 
 impl Membership {
+    /// Returns whether this node's name still leads elsewhere, so that clients could not follow the leadership here.
+    pub(in crate::log) async fn awaits_dns(&self) -> bool {
+        let (me, members, OwnName { first_asked, works }) = (self.me(), self.peers.named(), &self.peers.own_name);
+        let Some(named) = members.get(&me).filter(|_| members.len() > 1) else { return false };
+        let name = self.peers.current_addresses(me, named).rpc;
+        let has_waited = first_asked.get_or_init(Instant::now).elapsed() > NAMED_WITHIN;
+        if works.load(Ordering::Relaxed) || has_waited || as_name(&name).is_none() {
+            return false;
+        }
+        let look_up = async {
+            for _ in 0..LOOKUPS {
+                self.discover(Some(me), &name).await.ok().filter(|found| self.peers.is_me(found))?;
+            }
+            Some(())
+        };
+        let is_found = matches!(tokio::time::timeout(LOOKUPS_WITHIN, look_up).await, Ok(Some(())));
+        works.fetch_or(is_found, Ordering::Relaxed);
+        !is_found
+    }
+
     /// Checks the members that call from new addresses, and those with a detour. Runs until the runtime stops.
     pub(in crate::log) async fn follow_callers(self: Arc<Self>) {
         loop {
@@ -29,9 +60,7 @@ impl Membership {
 
     async fn check_caller(&self, id: u64, named: &Node, source: IpAddr) {
         let (node, detours) = (self.peers.current_addresses(id, named), &self.peers.detours);
-        let Some(name) = Address::parse(&node.rpc).ok().filter(|it| it.host.parse::<IpAddr>().is_err()) else {
-            return detours.settle(id, source, None);
-        };
+        let Some(name) = as_name(&node.rpc) else { return detours.settle(id, source, None) };
         let (address, taken) = (SocketAddr::new(source, name.port).to_string(), detours.of(id, &node.rpc));
         if let Ok(found) = self.discover(Some(id), &node.rpc).await {
             if let Some(taken) = taken {
@@ -73,4 +102,9 @@ impl Membership {
         }
         !self.peers.heard_within(LOST_AFTER) || self.peers.succession().contains(&id)
     }
+}
+
+/// Returns the address, unless its host is an IP address.
+fn as_name(address: &str) -> Option<Address> {
+    Address::parse(address).ok().filter(|it| it.host.parse::<IpAddr>().is_err())
 }

@@ -21,6 +21,13 @@ impl Log {
         there.unwrap_or_else(|| self.node.membership.overview_here())
     }
 
+    /// Returns whether this node's name does not lead to it yet. That holds for a minute at most.
+    pub(crate) async fn awaits_dns(&self) -> bool {
+        let membership = self.node.membership.clone();
+        let Some(runtime) = &self.node.runtime.0 else { return false };
+        runtime.spawn(async move { membership.awaits_dns().await }).await.unwrap_or(false)
+    }
+
     /// Returns the id and the lag in entries of each other member. Empty unless this node is the leader.
     pub fn lags(&self) -> Vec<(u64, u64)> {
         let Overview { members, seen_by, .. } = self.node.membership.overview_here();

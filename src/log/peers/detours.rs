@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+
+use crate::os::Instant;
 
 /// The address at which a member was found instead of its name.
 #[derive(Debug)]
@@ -19,6 +21,13 @@ pub(in crate::log) struct Detour {
     /// The process that answered there.
     pub process: [u8; 16],
     pub is_withdrawn: AtomicBool,
+}
+
+/// Whether this node's own name has led to it yet.
+#[derive(Debug, Default)]
+pub(in crate::log) struct OwnName {
+    pub first_asked: OnceLock<Instant>,
+    pub works: AtomicBool,
 }
 
 #[derive(Debug)]

@@ -99,6 +99,7 @@ pub struct Peers {
     /// The address overrides of members that have moved.
     book: AddressOverrides,
     pub(in crate::log) detours: detours::Detours,
+    pub(in crate::log) own_name: detours::OwnName,
     features: Features,
     cross_check: CrossCheck,
     /// What the archiver last published.
@@ -207,6 +208,7 @@ impl Peers {
             last_heard: Mutex::default(),
             book: AddressOverrides::default(),
             detours: detours::Detours::default(),
+            own_name: detours::OwnName::default(),
             features: Features::default(),
             cross_check: CrossCheck::default(),
             elections: Elections::default(),
