@@ -55,6 +55,7 @@ spec:
       labels:
         app.kubernetes.io/name: katomic
       annotations:
+        cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: scratch
         prometheus.io/port: "9644"
         prometheus.io/scheme: http
         prometheus.io/scrape: "true"
@@ -161,11 +162,13 @@ spec:
             - {name: proxy, containerPort: 8082}
             - {name: registry, containerPort: 8081}
             - {name: rpc, containerPort: 33145}
-          # Ready: the log is replayed, and a leader is known. Alive: the process answers, also while it replays.
+          # Ready: a leader is known, and the node is in sync, because the disruption budget counts only readiness.
+          # Two failures in a row outlast an election. Alive: the process answers, also while it replays its log.
           readinessProbe:
-            httpGet: {path: /v1/status/ready, port: admin, scheme: HTTP}
-            periodSeconds: 5
+            httpGet: {path: "/v1/status/ready?in_sync=true", port: admin, scheme: HTTP}
+            periodSeconds: 3
             timeoutSeconds: 3
+            failureThreshold: 2
           livenessProbe:
             httpGet: {path: /v1/status/live, port: admin, scheme: HTTP}
             periodSeconds: 10

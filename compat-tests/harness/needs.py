@@ -14,6 +14,11 @@ SPECIAL = {
     "java": ("type java javac keytool mvn", "apt-get install openjdk-17-jdk-headless maven"),
     "ip": ("type ip", "apt-get install iproute2"),
     "nft": ("type nft", "apt-get install nftables"),
+    "cgroup-v1": (
+        "cd /sys/fs/cgroup && [ -d unified ] && [ -d systemd ] && [ ! -L cpu ] && [ -d cpuacct ]",
+        "a machine with one mount for each controller of cgroup v1",
+    ),
+    **{name: (f"type {name}", "apt-get install util-linux") for name in ("taskset", "prlimit", "setpriv")},
     "micromamba": ("type micromamba", "micromamba, which installs programs from conda-forge"),
     "seaweedfs": ("type weed || type micromamba", "weed 4.09 on the PATH, or micromamba"),
     "terraform-provider-kafka": ("type terraform-provider-kafka", "a release of Mongey's provider on the PATH"),

@@ -23,6 +23,7 @@ SERVER = f"""--bind-address={HOST} --advertise-address={HOST} --endpoint-reconci
     --authorization-mode=RBAC --tls-cert-file=api.pem --tls-private-key-file=api.key --service-account-issuer=test
     --service-account-key-file=api.pem --service-account-signing-key-file=api.key
     --service-cluster-ip-range=198.51.100.0/24 --feature-gates=PodTopologyLabelsAdmission=true
+    --kubelet-preferred-address-types=InternalIP
     --disable-admission-plugins=ServiceAccount,TaintNodesByCondition"""
 
 

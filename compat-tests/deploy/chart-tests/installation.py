@@ -3,6 +3,7 @@
 import contextlib
 import json
 import shlex
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +11,10 @@ from pathlib import Path
 from control_plane import CHART, NAMESPACE, Object, helm
 from datacentre import APPS, Datacentre
 from harness import attempt, expect, run, say
-from kubelet import Pod
+from traffic import Traffic
+
+# Five pods must fit on two cores.
+SMALL = "minReadySeconds=1,resources.requests.cpu=200m"
 
 
 class Installation:
@@ -20,13 +24,13 @@ class Installation:
         # The clients' first address by their place, and their other settings.
         self.bootstrap = {APPS: f"{self.host}:9092"}
         self.security: list[str] = []
-        # The acknowledged commits by topic.
+        # The acknowledged records by topic.
         self.written: dict[str, list[str]] = {}
 
     def command(self, *words: str) -> list[object]:
         """A word is a flag, or values as for --set."""
         say(f"helm upgrade {self.name} {' '.join(words)}")
-        flags = [it if it.startswith("-") else f"--set={it}" for it in ["minReadySeconds=1", *words]]
+        flags = [it if it.startswith("-") else f"--set={it}" for it in [SMALL, *words]]
         return [self.helm, "upgrade", "--install", "--reuse-values", self.name, CHART, *flags]
 
     def upgrade(self, *words: str) -> None:
@@ -51,25 +55,40 @@ class Installation:
 
         self.case.wait(f"the pods of {self.name}", is_settled, 0.5)
 
-    def pod(self, index: int) -> Pod:
-        return self.case.wait(f"pod {index}", lambda: self.centre.kubelet.pods.get(f"{self.name}-{index}"))
+    def pod(self, index: int) -> Object:
+        """Is empty while there is no such pod."""
+        return next((it for it in self.api.items("pods") if it["metadata"]["name"] == f"{self.name}-{index}"), {})
+
+    def container(self, index: int, kind: str = "containerStatuses") -> Object:
+        return self.pod(index).get("status", {}).get(kind, [{}])[0]
+
+    def is_ready(self, index: int) -> bool:
+        return bool(self.container(index).get("ready"))
+
+    def log(self, index: int) -> str:
+        logs = self.case.home.glob(f"pod-logs/*{self.pod(index).get('metadata', {}).get('uid')}*")
+        return "".join(log.read_text() for log in logs)
 
     def await_log(self, index: int, text: str) -> None:
-        self.case.wait(f"pod {index} to log `{text}`", lambda: text in self.pod(index).log())
+        self.case.wait(f"pod {index} to log `{text}`", lambda: text in self.log(index))
+
+    def try_katomic(self, line: str, pod: int) -> subprocess.CompletedProcess[str]:
+        command = "exec", f"{self.name}-{pod}", "--container=katomic", "--", "katomic", *shlex.split(line)
+        return attempt(self.api.programs / "kubectl", *command)
 
     def katomic(self, line: str, pod: int = 0) -> str:
-        """Does what `kubectl exec POD -- katomic LINE` does."""
-        code, output = self.pod(pod).started[-1].exec_run(["katomic", *shlex.split(line)])
-        assert code == 0, f"katomic {line}: {output.decode()}"
-        return output.decode()
+        done = self.try_katomic(line, pod)
+        assert done.returncode == 0, f"katomic {line}: {done.stdout}{done.stderr}"
+        return done.stdout
 
     def status(self, pod: int = 0) -> Object:
         """Is empty while the cluster is unhealthy."""
-        code, output = self.pod(pod).started[-1].exec_run(["katomic", "cluster", "status", "--json"])
-        if code:
-            say(output.decode().splitlines()[-1])
-        # A warning may come first.
-        return {} if code else json.loads(output[output.index(b"{") :])
+        done = self.try_katomic("cluster status --json", pod)
+        return {} if done.returncode else json.loads(done.stdout)
+
+    def leader(self) -> int:
+        """Returns the number of its pod."""
+        return self.identity()[1].index(self.case.wait("a healthy cluster", self.status)["leader"])
 
     def identity(self) -> tuple[str, list[int]]:
         """Returns the cluster's id, and the node ids in the order of the pods."""
@@ -82,7 +101,8 @@ class Installation:
     def replace(self, index: int, node: int) -> None:
         """Follows the advice of a pod that has lost its volume."""
         self.await_log(index, f"cluster remove {node}")
-        assert self.pod(index).passes("livenessProbe") and not self.pod(index).passes("readinessProbe")
+        assert not self.is_ready(index) and self.container(index)["restartCount"] == 0
+        assert "at one of the other nodes" in self.log(index)
         self.katomic(f"cluster remove {node}", pod=0 if index else 1)
         self.settle()
 
@@ -91,31 +111,18 @@ class Installation:
         return [*program, verb, topic, f"bootstrap.servers={self.bootstrap[place]}", *self.security]
 
     @contextlib.contextmanager
-    def writing(self, place: str = APPS) -> Iterator[None]:
-        """One producer commits before, during and after the block."""
+    def writing(self, place: str = APPS) -> Iterator[Traffic]:
+        """The clients run before, during and after the block."""
         topic = f"orders-{len(self.written)}"
         self.written[topic] = []
-        self.katomic(f"topic create {topic} --partitions 2")
-        log = self.case.home / f"{self.name}-{topic}.commits"
-        with log.open("w") as output:
-            writer = self.case.spawn(log.stem, self.client("write", topic, place), stdout=output)
-
-        def commits() -> list[str]:
-            return [line for line in log.read_text().splitlines() if line.startswith("committed")]
-
-        self.case.checks.append(writer.check_running)
-        self.case.wait(f"a commit from {place}", commits)
-        yield
-        before = len(commits())
-        self.case.wait(f"further commits from {place}", lambda: len(commits()) > before + 1)
-        self.case.checks.remove(writer.check_running)
-        expect("the producer's exit code", writer.stop(60), 0)
-        self.written[topic] = commits()
+        self.katomic(f"topic create {topic} --partitions 3")
+        traffic = Traffic(self.case, f"{self.name}-{topic}", self.client("write", topic, place))
+        yield traffic
+        self.written[topic] = traffic.stop()
         self.check_records(topic, place)
-        say(f"{topic}: {len(commits())} commits from {place}, {log.read_text().count('aborted ')} aborts")
 
     def check_records(self, topic: str, place: str = APPS) -> None:
-        expect(f"the records of {topic}", run(*self.client("read", topic, place)).splitlines(), self.written[topic] * 2)
+        expect(f"the records of {topic}", run(*self.client("read", topic, place)).splitlines(), self.written[topic])
 
     def curl(self, url: str, *flags: str) -> tuple[int, str]:
         """Returns the status, or 0, and the body that a client in another namespace gets."""

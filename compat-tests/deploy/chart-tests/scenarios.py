@@ -1,4 +1,4 @@
-"""The procedures of docs/kubernetes.md. test_pods.py runs each as the first process of new namespaces.
+"""The procedures of docs/kubernetes.md. test_pods.py runs each of them, and of disruptions.py, on a machine of its own.
 
 usage: scenarios.py NAME BINARY [ARGUMENT]...
 """
@@ -7,20 +7,24 @@ import os
 import re
 import shlex
 import signal
+import ssl
 import sys
 from pathlib import Path
 
+import disruptions
 from control_plane import MANIFEST, NAMESPACE
 from datacentre import MACHINE, OUTSIDE, ZONE_LABEL, ZONES, Datacentre
 from harness import ROOT, Case, expect, run, until
 from harness.certificates import issue
 from harness.store import ACCESS_KEY, SECRET_KEY, Store
+from images import load_katomic
 from installation import Installation
 from pod_spec import image_variables
 from scrape import check_scrape
 
 PASSWORD = "a:b $(POD) 'c\""
 ADMIN = "sasl.mechanism=SCRAM-SHA-512", "sasl.username=admin", f"sasl.password={PASSWORD}"
+NODE_PORTS = "enabled=true", "type=NodePort", f"addresses={{{MACHINE}}}"
 
 
 def membership(centre: Datacentre) -> None:
@@ -32,21 +36,21 @@ def membership(centre: Datacentre) -> None:
         it.check_http("http")
         run(*it.command("settings.log.retention.mss=1"))
         it.await_log(2, "log.retention.mss")
-        expect("the check's exit code", it.case.wait("the check", it.pod(2).exit_code), 2)
-        expect("the containers that ran", len(it.pod(2).started), 1)
+        check = it.case.wait("the check", lambda: it.container(2, "initContainerStatuses")["lastState"])
+        expect("the check's exit code", check["terminated"]["exitCode"], 2)
+        expect("the node's container", it.container(2)["state"], {"waiting": {"reason": "PodInitializing"}})
         run(it.helm, "rollback", it.name)
         it.settle()
 
         # Pod 0 comes back empty while no node finds another, for longer than a first node would listen.
-        centre.hidden = {f"{it.name}-{index}" for index in range(3)}
+        centre.dns.kill()
         it.lose_volume(0)
         it.await_log(0, "waiting for the seeds")
-        assert "founding" not in it.pod(0).log()
-        centre.hidden = set()
+        assert "founding" not in it.log(0)
+        centre.start_dns()
         it.replace(0, node=0)
 
-        outside = "enabled=true", "type=NodePort", f"addresses={{{MACHINE}}}", "allowAnonymous=true"
-        it.upgrade("replicas=4", *(f"external.{value}" for value in outside))
+        it.upgrade("replicas=4", *(f"external.{value}" for value in (*NODE_PORTS, "allowAnonymous=true")))
         expect("the members", it.identity(), (cluster, [3, 1, 2, 4]))
         # This client is connected only to the node that leaves, and must go on while that still runs.
         it.katomic("cluster transfer --to 4")
@@ -70,12 +74,12 @@ def secured(centre: Datacentre) -> None:
     values = "--values=values.yaml", f"store.url={store.url('chart')},store.endpoint={endpoint}"
     it.upgrade(*values, f"racks.enabled=true,racks.podLabel={ZONE_LABEL},monitoring.interval=2s")
     cluster, _ = it.identity()
-    expect("the racks", sorted(member["rack"] for member in it.status()["members"]), ZONES)
+    expect("the racks", [member["rack"] for member in it.status()["members"]], [ZONES[0]] * 3)
     it.katomic("user create app -p app-password")
     resources = "--topic orders- --group orders- --transactional-id orders- --resource-pattern-type prefixed"
     it.katomic(f"acl create --allow-principal app --operation all {resources}")
     it.security = ["security.protocol=SASL_SSL", "ssl.ca.location=ca.pem", "sasl.mechanism=SCRAM-SHA-256"]
-    it.security += ["sasl.username=app", "sasl.password=app-password", f"client.rack={ZONES[1]}"]
+    it.security += ["sasl.username=app", "sasl.password=app-password", f"client.rack={ZONES[0]}"]
     it.bootstrap[OUTSIDE] = ",".join(f"katomic-{index}.kafka.example.com:9094" for index in range(3))
     with it.writing(), it.writing(OUTSIDE):
         it.check_http("https", "-uapp:app-password")
@@ -84,6 +88,7 @@ def secured(centre: Datacentre) -> None:
             expect(url, [it.curl(url)[0], it.curl(url, f"-uadmin:{PASSWORD}")[0]], [401, 200])
         it.keeps_out_strangers("the connection was closed")
         check_scrape(api, it.name)
+        renew_certificate(it)
         it.upgrade("settings.message.max.bytes=8388608")
         assert "8388608" in it.katomic("topic configs orders-0")
         it.lose_volume(1)
@@ -91,6 +96,29 @@ def secured(centre: Datacentre) -> None:
     expect("the members", it.identity(), (cluster, [0, 3, 2]))
     it.refuses("restore.enabled=true", "would stop this cluster")
     restore(it, f"--from {store.url('chart')} --endpoint {endpoint}", *values, f"restore.flags={{--cluster={cluster}}}")
+
+
+def renew_certificate(it: Installation) -> None:
+    """The nodes take up the Secret's new content without a restart."""
+    it.api.call("PATCH", "secrets/katomic-tls", {"stringData": it.api.certificate(it.name, "*.kafka.example.com")})
+    wanted, pods = Path("node.pem").read_text(), [it.pod(index)["status"]["podIP"] for index in range(3)]
+    it.case.wait("the new certificate", lambda: {ssl.get_server_certificate((pod, 9092)) for pod in pods} == {wanted})
+    expect("the restarts", [it.container(index)["restartCount"] for index in range(3)], [0] * 3)
+
+
+def spread(centre: Datacentre) -> None:
+    """The scheduler gives each pod a zone of its own. Two machines have no kubelet, so their pods never start."""
+    it = Installation(centre, "katomic")
+    for zone in ZONES[1:]:
+        labels = dict.fromkeys(["kubernetes.io/hostname", ZONE_LABEL], zone)
+        status = {"capacity": {"cpu": "8", "memory": "32Gi", "pods": "10"}}
+        it.api.call("POST", "/api/v1/nodes", {"metadata": {"name": zone, "labels": labels}, "status": status})
+    run(*it.command(f"racks.enabled=true,racks.podLabel={ZONE_LABEL}"))
+
+    def zones() -> list[str]:
+        return sorted(pod["metadata"]["labels"].get(ZONE_LABEL, "") for pod in it.api.items("pods"))
+
+    it.case.wait("a pod in each zone", lambda: zones() == ZONES)
 
 
 def restore(it: Installation, source: str, *values: str) -> None:
@@ -116,7 +144,7 @@ def growing(centre: Datacentre) -> None:
     it, api = Installation(centre, "katomic-" + "x" * 42), centre.api
     claim = {"accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}
     api.call("POST", "persistentvolumeclaims", {"metadata": {"name": "shared"}, "spec": claim})
-    api.secret("tls", api.certificate(it.name))
+    api.secret("tls", api.certificate(it.name, MACHINE))
     api.secret("admin", {"password": PASSWORD})
     values = "replicas=1,store.existingClaim=shared,backup.enabled=true"
     it.upgrade(values)
@@ -133,7 +161,9 @@ def growing(centre: Datacentre) -> None:
     it.security += ["ssl.certificate.location=app.pem", "ssl.key.location=app.key"]
     with it.writing():
         it.check_http("https")
-        it.upgrade("tls.peers=use,tls.requireClientCertificate=true")
+        it.upgrade("tls.peers=use,tls.requireClientCertificate=true", *(f"external.{value}" for value in NODE_PORTS))
+        it.bootstrap[OUTSIDE] = f"{MACHINE}:31092"
+        it.check_records("orders-0", OUTSIDE)
         it.check_http("https", "--cert", "app-with-key.pem")
         expect("the status without a certificate", it.curl(f"https://{it.host}:8081/subjects")[0], 0)
         it.keeps_out_strangers("CertificateRequired")
@@ -169,10 +199,11 @@ def released(centre: Datacentre, commit: str, program: str) -> None:
     manifest, dockerfile = (
         run("git", "show", f"{commit}:docker/{file}", cwd=ROOT) for file in (MANIFEST.name, "Dockerfile")
     )
-    centre.kubelet.add_image("katomic:old", program, image_variables(dockerfile))
+    load_katomic("katomic:old", program, image_variables(dockerfile))
 
     def apply(text: str, tag: str) -> None:
         text = text.replace("katomic:latest", f"katomic:{tag}").replace("minReadySeconds: 30", "minReadySeconds: 1")
+        text = re.sub(r"""cpu: ["']?1["']?""", "cpu: 200m", text)
         api.kubectl("apply", "-f-", stdin=text)
         it.settle()
 
@@ -197,8 +228,7 @@ def released(centre: Datacentre, commit: str, program: str) -> None:
 if __name__ == "__main__":
     # The containers' user must be able to read what this process lays out.
     os.umask(0o022)
-    # A first process ignores the signals that it has no handler for.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with Case(sys.argv[2], Path.cwd()) as case:
         case.patience = 180
-        globals()[sys.argv[1]](Datacentre(case), *sys.argv[3:])
+        (vars(disruptions) | globals())[sys.argv[1]](Datacentre(case), *sys.argv[3:])

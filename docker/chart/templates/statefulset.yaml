@@ -6,6 +6,7 @@
 {{- if not .Values.monitoring.podMonitor }}
 {{- $annotations = dict "prometheus.io/scrape" true "prometheus.io/port" 9644 "prometheus.io/scheme" (lower $scheme) }}
 {{- end }}
+{{- $_ := set $annotations "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes" "scratch" }}
 {{- if .Values.external.enabled }}
 {{- $_ := include "katomic.outside" . | sha256sum | set $annotations "checksum/addresses" }}
 {{- end -}}
@@ -70,11 +71,13 @@ spec:
             {{- range $port, $number := include "katomic.ports" . | fromYaml }}
             - {name: {{ $port }}, containerPort: {{ $number }}}
             {{- end }}
-          # Ready: the log is replayed, and a leader is known. Alive: the process answers, also while it replays.
+          # Ready: a leader is known, and the node is in sync, because the disruption budget counts only readiness.
+          # Two failures in a row outlast an election. Alive: the process answers, also while it replays its log.
           readinessProbe:
-            httpGet: {path: /v1/status/ready, port: admin, scheme: {{ $scheme }}}
-            periodSeconds: 5
+            httpGet: {path: "/v1/status/ready?in_sync=true", port: admin, scheme: {{ $scheme }}}
+            periodSeconds: 3
             timeoutSeconds: 3
+            failureThreshold: 2
           livenessProbe:
             httpGet: {path: /v1/status/live, port: admin, scheme: {{ $scheme }}}
             periodSeconds: 10
