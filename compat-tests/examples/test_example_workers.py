@@ -2,6 +2,7 @@
 
 import re
 import signal
+import time
 
 from example_shop import ACLS, Shop, deny, program
 from harness import Cluster, Node
@@ -74,6 +75,25 @@ def test_workers_share_a_group_through_kills_of_the_only_node_and_of_each_worker
             shop.kill(process)
             shop.await_progress(shop.start(name, commands[name]))
     shop.check_outputs(once="plain" not in workers)
+
+
+@mark.parametrize("worker", extended(*TRANSACTIONAL))
+def test_a_frozen_leader_costs_a_worker_less_than_the_clients_default_timeouts(case, worker):
+    cluster = Cluster(case)
+    shop = Shop(case, worker, cluster.bootstrap)
+    shop.client |= {"socket.timeout.ms": 2000, "socket.connection.setup.timeout.ms": 1000}
+    cluster.start()
+    process = shop.start()
+    with shop.feeding():
+        shop.await_progress(process)
+        (frozen := cluster.leader()).process.child.send_signal(signal.SIGSTOP)
+        began = time.monotonic()
+        for _ in range(2):
+            shop.await_progress(process)
+        # franz-go also sends some of its requests for metadata to the frozen node.
+        assert time.monotonic() - began < (45 if worker == "go" else 30)
+        frozen.process.child.send_signal(signal.SIGCONT)
+    shop.check_outputs()
 
 
 @mark.parametrize("worker", extended("go"))

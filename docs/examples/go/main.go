@@ -35,6 +35,11 @@ func main() {
 		kgo.RequestRetries(1000),       // The client repeats a call after a retriable error.
 		kgo.RetryTimeout(5*time.Minute),
 		kgo.AlwaysRetryEOF(), // Otherwise a crash of the leader can look like a missing login, which is fatal.
+		// By default, the client waits for minutes for a leader that has fallen silent.
+		kgo.RequestTimeoutOverhead(2*time.Second),
+		kgo.ProduceRequestTimeout(3*time.Second),
+		kgo.MetadataMinAge(500*time.Millisecond),
+		kgo.MetadataMaxAge(5*time.Second),
 		kgo.Dialer(dial),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 	)
@@ -84,7 +89,7 @@ func main() {
 // dial reports a failed connection as a closed one, which the client retries. Without this, the client can give up at
 // once while no node runs. For TLS, use a tls.Dialer here.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := (&net.Dialer{Timeout: 10 * time.Second}).DialContext(ctx, network, address)
+	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, network, address)
 	if failed, ok := errors.AsType[*net.OpError](err); ok && ctx.Err() == nil {
 		failed.Err = fmt.Errorf("%v (%w)", failed.Err, net.ErrClosed)
 	}

@@ -10,7 +10,11 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaExcepti
 
 NAME = os.getenv("WORKER_NAME", "shipping-1")  # Unique to each instance, and the same after its restart.
 # This client.id asks for the fused mode. It has no effect unless the nodes enable that mode.
-CLUSTER = {"bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092"), "client.id": f"outbox.{NAME}"}
+CLUSTER = {
+    "bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092"), "client.id": f"outbox.{NAME}",
+    # By default, the client waits a minute or two for a leader that has fallen silent.
+    "socket.timeout.ms": 5000, "socket.connection.setup.timeout.ms": 2000,
+}
 FATAL = KafkaError._FATAL, KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.GROUP_AUTHORIZATION_FAILED
 ATTEMPTS, TIMEOUT = 5, 30
 

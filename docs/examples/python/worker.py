@@ -9,7 +9,11 @@ from collections.abc import Callable
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-CLUSTER = {"bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092")}
+CLUSTER = {
+    "bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092"),
+    # By default, the client waits a minute or two for a leader that has fallen silent.
+    "socket.timeout.ms": 5000, "socket.connection.setup.timeout.ms": 2000,
+}
 REFRESH = {"topic.metadata.refresh.interval.ms": 3000}  # By default, a new topic can go unnoticed for five minutes.
 NAME = os.getenv("WORKER_NAME", "shipping-1")  # Unique to each instance, and the same after its restart.
 FATAL = KafkaError._FATAL, KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError.GROUP_AUTHORIZATION_FAILED

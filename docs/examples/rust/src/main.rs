@@ -22,6 +22,8 @@ fn work() -> Result<Infallible, Box<dyn Error>> {
     let name = env::var("WORKER_NAME").unwrap_or("shipping-1".into()); // Unique, and the same after a restart.
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", env::var("KATOMIC_BOOTSTRAP").unwrap_or("127.0.0.1:9092".into()));
+    // By default, the client waits a minute or two for a leader that has fallen silent.
+    config.set("socket.timeout.ms", "5000").set("socket.connection.setup.timeout.ms", "2000");
     // Together these two end librdkafka's hang after a restart of Apache Kafka.
     config.set("connections.max.idle.ms", "10000").set("topic.metadata.refresh.interval.ms", "3000");
     let producer = config.clone().set("transactional.id", &name).set("partitioner", "murmur2_random").create()?;

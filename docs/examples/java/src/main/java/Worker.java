@@ -19,11 +19,14 @@ public class Worker {
 
     public static void main(String[] arguments) throws InterruptedException {
         System.getProperties().putIfAbsent("org.slf4j.simpleLogger.defaultLogLevel", "warn");
-        Map<String, Object> writing = Map.of("bootstrap.servers", BOOTSTRAP, "transactional.id", NAME);
-        Map<String, Object> reading = Map.of(
-                "bootstrap.servers", BOOTSTRAP, "group.id", "shipping", "group.instance.id", NAME,
+        // By default, the client waits up to a minute for a leader that has fallen silent.
+        Map<String, Object> cluster = Map.of("bootstrap.servers", BOOTSTRAP, "request.timeout.ms", 5000,
+                "socket.connection.setup.timeout.ms", 1000, "socket.connection.setup.timeout.max.ms", 2000);
+        Map<String, Object> writing = new HashMap<>(cluster), reading = new HashMap<>(cluster);
+        writing.put("transactional.id", NAME);
+        reading.putAll(Map.of("group.id", "shipping", "group.instance.id", NAME,
                 "isolation.level", "read_committed", "enable.auto.commit", false,
-                "auto.offset.reset", "earliest", "max.poll.records", 100);
+                "auto.offset.reset", "earliest", "max.poll.records", 100));
         try {
             work(new KafkaConsumer<>(reading, new ByteArrayDeserializer(), new ByteArrayDeserializer()),
                     new KafkaProducer<>(writing, new ByteArraySerializer(), new ByteArraySerializer()));
