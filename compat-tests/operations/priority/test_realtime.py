@@ -1,6 +1,7 @@
 """A node with real-time threads still notices that its other threads lack CPU time, and says if it gets no priority."""
 
 import os
+from pathlib import Path
 
 from harness import Node
 from pytest import mark
@@ -17,9 +18,12 @@ def test_a_niced_node_beside_busy_loops_is_unfit(case):
     node.kill()
     node.program = [*on_one_core, "nice", "-n", 19, *node.program]
     node.start()
+    # Where each session is scheduled as a group, only the group's own nice value counts against other sessions.
+    if (group := Path(f"/proc/{node.pid}/autogroup")).exists():
+        group.write_text("19")
     for number in range(2):
         case.spawn(f"loop-{number}", [*on_one_core, "sh", "-c", "while :; do :; done"])
-    case.spawn("load", [case.binary, "bench", "--bootstrap", node.kafka])
+    case.spawn("load", [case.binary, "bench", "--seconds=60", "--bootstrap", node.kafka])
     case.wait("the verdict", lambda: node.process.lines("unfit to lead"), every=1)
     assert "cpu_starved" in node.process.lines("unfit to lead")[0]
 
