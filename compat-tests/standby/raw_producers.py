@@ -6,11 +6,11 @@ A real client needs too long to compress megabytes, so the leader would log its 
 import functools
 import gzip
 import struct
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from harness import Cluster, Failure, Node, expect
+from harness.batches import batch, sized, varint
 from harness.wire import PRODUCE, Connection, one_partition, string
 
 API_VERSIONS, INIT_PRODUCER_ID, ADD_PARTITIONS, ADD_OFFSETS, END_TXN, TXN_OFFSET_COMMIT = 18, 22, 24, 25, 26, 28
@@ -22,28 +22,6 @@ TIMEOUT_MS = 60_000
 Record = tuple[str, bytes]
 # An API key, a version and a body, and where the response's body has its error code.
 Request = tuple[int, int, bytes, int]
-
-CRC_TABLE = [functools.reduce(lambda crc, _: crc >> 1 ^ 0x82F63B78 * (crc & 1), range(8), byte) for byte in range(256)]
-
-
-def crc32c(data: bytes) -> int:
-    crc, table = 0xFFFFFFFF, CRC_TABLE
-    for byte in data:
-        crc = table[crc & 0xFF ^ byte] ^ crc >> 8
-    return crc ^ 0xFFFFFFFF
-
-
-def varint(number: int) -> bytes:
-    """Takes no negative number."""
-    rest, encoded = 2 * number, bytearray()
-    while rest > 0x7F:
-        encoded.append(rest & 0x7F | 0x80)
-        rest >>= 7
-    return bytes([*encoded, rest])
-
-
-def sized(data: bytes) -> bytes:
-    return varint(len(data)) + data
 
 
 @dataclass(frozen=True)
@@ -96,13 +74,11 @@ class RawProducer:
 
     def produce(self, payload: Payload) -> Request:
         """It takes the next sequence numbers, so the requests must be sent in the order of the calls."""
-        count, now = len(payload.records), time.time_ns() // 10**6
-        checked = struct.pack(">hiqq", TRANSACTIONAL | GZIP * payload.is_compressed, count - 1, now, now)
-        checked += self.identity + struct.pack(">ii", self.sequence, count) + payload.encoded
-        batch = struct.pack(">qiibI", 0, len(checked) + 9, -1, 2, crc32c(checked)) + checked
+        count, attributes = len(payload.records), TRANSACTIONAL | GZIP * payload.is_compressed
+        records = batch(payload.encoded, count, attributes, self.identity + struct.pack(">i", self.sequence))
         self.sequence += count
-        body = string(self.name) + struct.pack(">hi", -1, TIMEOUT_MS) + self.place + struct.pack(">i", len(batch))
-        return PRODUCE, 7, body + batch, len(self.place)
+        body = string(self.name) + struct.pack(">hi", -1, TIMEOUT_MS) + self.place + struct.pack(">i", len(records))
+        return PRODUCE, 7, body + records, len(self.place)
 
     def commit(self) -> Request:
         return END_TXN, 1, string(self.name) + self.identity + b"\1", 4
