@@ -52,8 +52,11 @@ impl Client {
         self
     }
 
+    /// If the node has reset the connection, the next read shows that.
     pub fn write(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).expect("the broker reads");
+        use std::io::ErrorKind::{BrokenPipe, ConnectionReset};
+        let error = self.stream.write_all(bytes).err();
+        assert!(error.as_ref().is_none_or(|it| matches!(it.kind(), BrokenPipe | ConnectionReset)), "{error:?}");
     }
 
     /// Sends a request, and tells its correlation id.

@@ -36,6 +36,11 @@ const NOT_RUN: &[(&str, &str)] = &[
         "OTEL_EXPORTER_OTLP_ENDPOINT=http://127.0.0.1:4318 OTEL_TRACES_SAMPLER_ARG=1 katomic serve",
         "takes the default ports; `traces.rs` starts a node with these variables",
     ),
+    (
+        "katomic serve --seeds node-1,node-2,node-3 --kafka-addr nodes://0.0.0.0:9092,clients://0.0.0.0:9094 \
+         --advertise-kafka-addr nodes://node-1:9092,clients://balancer.example.com:9094 --set katomic.proxy=true",
+        "needs three hosts; the stage pauses-long starts its nodes with these flags",
+    ),
     ("image: katomic", "a line of a compose file, which docker/test.sh runs"),
 ];
 

@@ -73,7 +73,8 @@ fn a_follower_sends_its_readers_back_in_maintenance_and_before_a_planned_stop() 
 
 #[test]
 fn a_follower_that_is_no_longer_fresh_ends_its_waiting_fetches() {
-    let Some(cluster) = Cluster::start(&[BY_RACK]) else { return };
+    // Without a leader for three election timeouts, the follower would close the connections.
+    let Some(cluster) = Cluster::start(&[BY_RACK, "katomic.raft.election.timeout.ms=5000"]) else { return };
     let (topic, follower, mut readers) = cluster.while_led(|leader| {
         let (topic, follower) = (backlog(&cluster, leader, 3), leader % 3 + 1);
         let profiles = [Profile { rack_of: Some(follower), ..JAVA }, JAVA];
