@@ -86,8 +86,8 @@ use sequencer::state_machine::Wake;
 use sequencer::{Raft, Sequencer};
 pub use status::{LogStatus, Member};
 
-/// The log target under which openraft reports an error for each call that finds Raft stopped.
-pub(crate) const RAFT_CALLS: &str = "openraft::raft::raft_inner";
+/// The prefix of the log targets under which openraft reports an error for each call that finds Raft stopped.
+pub(crate) const RAFT_CALLS: &str = "openraft::raft";
 
 /// How long a clean shutdown waits for proposals in flight.
 const DRAIN_WITHIN: Duration = Duration::from_secs(5);
