@@ -23,7 +23,8 @@ fn a_secured_node_without_a_leader_disconnects_clients_instead_of_using_stale_cr
     until("a request is not judged", || {
         ann.ask(&m::FindCoordinatorRequest::default().with_key(text("g")), 3).is_none()
     });
-    assert!(plain(&mut cluster.connect(), "ann", PASSWORD).is_none());
+    // The node sends its clients away a little before its users count as stale.
+    until("a login is not judged", || plain(&mut cluster.connect(), "ann", PASSWORD).is_none());
     assert_eq!(ports::http(&cluster, 0, "GET /v1/security/users", Some("admin"), "").0, 503);
 }
 
