@@ -164,9 +164,9 @@ fn peace(world: &mut World) {
 }
 
 /// A double crash fences a restartable id only while the standby is complete, which other faults leave little time for.
-/// So every fourth seed aims half of its faults at those moments.
+/// So the seeds in which all nodes stage as `auto` aim half of its faults at those moments.
 fn draw_kind(world: &mut World, leader: Option<NodeId>) -> u64 {
-    let aims = world.setup.seed % 4 == 3;
+    let aims = world.setup.seed % 4 >= 2;
     let standby = leader.filter(|_| aims).and_then(|node| world.with(node, katomic::log::simulation::standby));
     if standby.is_some_and(|it| it.is_ready) && world.rng.chance(500) { 24 } else { world.rng.below(27) }
 }

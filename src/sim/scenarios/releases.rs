@@ -65,12 +65,13 @@ fn no_node_sends_its_clients_away_during_an_election_a_start_or_a_pause() {
 #[test]
 fn no_node_sends_its_clients_away_while_it_catches_up_or_elects_on_slow_disks() {
     let mut stage = cluster(3);
-    stage.fault(Fault::Sick(1, Some(Sickness::FullDisk)));
-    must_keep_clients(&mut stage, 2_500, "a full follower");
-    must_write_bulk(&mut stage.world, 2_000);
-    must_keep_clients(&mut stage, 10_000, "a follower that is behind");
-    assert!(!stage.world.with(1, |log| log.status().members[1].in_sync).expect("it runs"));
-    stage.fault(Fault::Sick(1, None));
+    stage.world.kill(1);
+    (0..6).for_each(|_| must_write_bulk(&mut stage.world, 5_000));
+    stage.world.links.bandwidth[1] = Some(1);
+    stage.world.start_with(1, name_rack);
+    must_keep_clients(&mut stage, 7_000, "a follower that is behind");
+    assert_eq!(stage.world.with(0, |log| log.status().members[1].in_sync), Some(false));
+    stage.world.links.bandwidth[1] = None;
     must_keep_clients(&mut stage, 12_000, "a follower that catches up");
     (1..3).for_each(|node| stage.world.places[node].behaviour.lock().sync_ms = (700, 700));
     stage.world.kill(0);
