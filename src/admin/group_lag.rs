@@ -8,18 +8,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::Value;
+
 use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
 use crate::state::groups::GroupHeader;
 use crate::state::topics::Topic;
 use crate::types::trees::CollectTree;
-use crate::types::{Offset, PartitionId, TopicId, TopicPartition};
+use crate::types::{Offset, PartitionId, RELAY_TOPIC, TopicId, TopicPartition};
 
 /// Returns the lag in one partition, or `None` if it does not exist. A negative committed offset counts as none.
 pub(super) fn lag(machine: &Machine, of: TopicPartition, committed: Option<Offset>) -> Option<i64> {
     let partition = machine.topics().partition(of)?;
     let from = committed.filter(|offset| offset.0 >= 0).unwrap_or(partition.log_start_offset);
     Some((partition.next_offset.0 - machine.position(of, from).0).max(0))
+}
+
+/// If the group is a relay's, adds to what is shown of it when its last relayed transaction committed in its database.
+pub(super) fn with_relay_time(machine: &Machine, id: &str, mut shown: Value) -> Value {
+    let of = machine.topics().named(RELAY_TOPIC).map(|topic| TopicPartition { topic: topic.id, partition: 0 });
+    if let Some(position) = of.and_then(|of| machine.group_offsets().get(id, of)) {
+        shown["relayed_ms"] = position.offset.0.saturating_mul(1_000).into();
+    }
+    shown
 }
 
 /// Returns the topics that a group reads, ordered by id.

@@ -40,6 +40,9 @@ const EXAMPLES: &[&str] = &[
     "katomic link create --topics 'orders|invoices|shipments' --groups shipping",
     "katomic link status",
     "katomic link promote --dry-run",
+    "katomic relay init orders --postgres postgresql://relay@localhost/shop",
+    "katomic relay run orders --postgres postgresql://relay@localhost/shop",
+    "katomic relay run orders --topic orders --key customer --value body --header id:event-id",
     "katomic rpk topic create orders -p 6",
     "katomic rpk cluster health",
 ];

@@ -14,7 +14,7 @@ use crate::config::security::{Mechanism, Secret};
 use crate::tls::client::ClientFiles;
 
 /// The commands that use a Kafka port.
-const KAFKA_COMMANDS: [&str; 7] = ["topic", "group", "txn", "bench", "user", "acl", "quota"];
+const KAFKA_COMMANDS: [&str; 8] = ["topic", "group", "txn", "bench", "relay", "user", "acl", "quota"];
 /// The only subcommand of its command that uses a Kafka port.
 const KAFKA_SUBCOMMAND: (&str, &str) = ("backup", "resume");
 /// The commands that use the admin port, whose TLS has variables of its own.

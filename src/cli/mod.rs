@@ -20,6 +20,7 @@ mod output;
 mod records;
 mod recover;
 pub mod redpanda;
+mod relay;
 mod rpk;
 mod security;
 pub mod serve;
@@ -95,6 +96,8 @@ enum CommandLine {
     Security(security::SecurityCommand),
     /// Copies topics and group offsets from Kafka or Redpanda with the same offsets, and takes over from there.
     Link(link::LinkArgs),
+    /// Sends the rows of a PostgreSQL outbox table to topics: whole transactions, in commit order, exactly once.
+    Relay(relay::RelayArgs),
     /// Checks a node's configuration without starting it.
     #[command(subcommand)]
     Config(serve::check::ConfigCommand),
@@ -141,6 +144,7 @@ pub fn run() -> std::process::ExitCode {
         CommandLine::Recover(command) => return recover::run(&command),
         CommandLine::Config(command) => return serve::check::run(&command, &matches, is_start, &line.ignored),
         CommandLine::Link(args) => return link::run(&args),
+        CommandLine::Relay(args) => return relay::run(&args),
         CommandLine::Rpk { words } => return rpk::run(words),
     };
     match command {

@@ -124,6 +124,12 @@ impl Client {
         self.served.contains_key(&(key as i16))
     }
 
+    /// Returns whether the broker has the transaction protocol of KIP-890.
+    pub(crate) fn has_second_transaction_protocol(&mut self) -> Result<bool, Error> {
+        let features = self.ask(&hello(self.options.name), 3)?.finalized_features;
+        Ok(features.iter().any(|it| &*it.name == "transaction.version" && it.max_version_level >= 2))
+    }
+
     fn open(address: &str, options: &Arc<Options>) -> Result<Self, Error> {
         let address = &Address::parse_or(address, Some(PORT))
             .map_err(|expected| Error::refused("address", format!("expected {expected}")))?
@@ -147,10 +153,7 @@ impl Client {
         // Version 3 has arrays in tagged fields, which the check does not enter.
         let (request, version) = match options.checks_responses {
             true => (ApiVersionsRequest::default(), 2),
-            false => {
-                let request = ApiVersionsRequest::default().with_client_software_name(text(options.name));
-                (request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))), 3)
-            }
+            false => (hello(options.name), 3),
         };
         let (address, served) = (address.to_owned(), [(ApiKey::ApiVersions as i16, (0, 3))].into());
         let mut client = Self { options, stream, renew_at: None, address, served, next: 0, answered: 0 };
@@ -321,6 +324,11 @@ impl Client {
         }
         Ok(())
     }
+}
+
+fn hello(software: &str) -> ApiVersionsRequest {
+    let request = ApiVersionsRequest::default().with_client_software_name(text(software));
+    request.with_client_software_version(text(env!("CARGO_PKG_VERSION")))
 }
 
 fn api_name(key: i16) -> String {

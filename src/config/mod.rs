@@ -26,6 +26,7 @@ mod resolve;
 pub(crate) mod retention;
 pub(crate) mod security;
 pub mod settings;
+pub(crate) mod topic_name;
 pub mod traces;
 
 use std::path::PathBuf;

@@ -28,14 +28,23 @@ impl From<ClientFiles<'_>> for ClientTls {
 
 /// Reads a client's files, which may be PEM, JKS or PKCS#12, and builds its configuration.
 pub(crate) fn config(tls: &ClientTls) -> Result<Arc<ClientConfig>, String> {
+    trusting(authorities(tls)?, tls)
+}
+
+/// Returns the certificates that a client trusts.
+pub(super) fn authorities(tls: &ClientTls) -> Result<Vec<CertificateDer<'static>>, String> {
+    let Some(path) = &tls.truststore else { return Ok(rustls_native_certs::load_native_certs().certs) };
+    let bytes = files::read(path)?;
+    files::store(&bytes, tls.truststore_password.as_ref()).authorities().map_err(files::in_file(path))
+}
+
+/// Builds a configuration with these authorities, and with the client's own certificate if it has one.
+pub(super) fn trusting(
+    authorities: Vec<CertificateDer<'static>>,
+    tls: &ClientTls,
+) -> Result<Arc<ClientConfig>, String> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &tls.truststore {
-        Some(path) => {
-            let bytes = files::read(path)?;
-            files::store(&bytes, tls.truststore_password.as_ref()).authorities().map_err(files::in_file(path))?
-        }
-        None => rustls_native_certs::load_native_certs().certs,
-    });
+    roots.add_parsable_certificates(authorities);
     let builder = ClientConfig::builder_with_provider(files::provider()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|error| error.to_string())?.with_root_certificates(roots);
     let Some((chain, key)) = &tls.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };

@@ -6,6 +6,7 @@
 mod any_host;
 pub(crate) mod client;
 mod files;
+pub(crate) mod lenient;
 mod peers;
 mod stores;
 mod subject;

@@ -36,3 +36,7 @@ pub use segment_facts::{PartitionFacts, SegmentFacts};
 
 /// The software name that `katomic bench --transactions` sends in ApiVersions.
 pub(crate) const BENCH_SOFTWARE: &str = "katomic-bench";
+/// The software name that `katomic relay` sends in ApiVersions.
+pub(crate) const RELAY_SOFTWARE: &str = "katomic-relay";
+/// The empty topic in which each relay's group has an offset: the time of its last relayed transaction in Unix seconds.
+pub(crate) const RELAY_TOPIC: &str = "katomic-relay";

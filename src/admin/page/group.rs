@@ -15,7 +15,7 @@ use super::names::short;
 use super::{Named, Params, Reply, list, params, read_blocking, share_group};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
-use crate::admin::group_lag::{lag, partitions_of, topics_of};
+use crate::admin::group_lag::{lag, partitions_of, topics_of, with_relay_time};
 use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
@@ -32,7 +32,7 @@ pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>)
             return refused(StatusCode::NOT_FOUND, "there is no group of this name");
         };
         let shared = share_group::describe(&modules.log, &machine, id, skip);
-        let mut answer = shared.unwrap_or_else(|| describe(&machine, id, skip));
+        let mut answer = shared.unwrap_or_else(|| with_relay_time(&machine, id, describe(&machine, id, skip)));
         let settings = machine.share_groups().entry(id).map(|it| it.configs.clone()).unwrap_or_default();
         answer["settings"] = list(settings, 0, |(name, value)| json!({ "name": name, "value": short(&value) }));
         (StatusCode::OK, Json(answer))

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::names::{Search, short};
 use super::{Params, Reply, Schemas, list, params, read_blocking, share_group, subjects};
 use crate::admin::cluster::starting;
-use crate::admin::group_lag::Lags;
+use crate::admin::group_lag::{Lags, with_relay_time};
 use crate::admin::metrics::{bytes_by_topic, share_lag};
 use crate::admin::{AdminState, Modules};
 use crate::leader::request::{Caller, Request, Response};
@@ -126,7 +126,7 @@ fn groups(
             return json!({ "group": selection.name(group), "type": "share", "members": members, "lag": lag });
         }
         let members = members.map(|members| members.get(group).copied().unwrap_or(0));
-        json!({ "group": selection.name(group), "members": members, "lag": lag })
+        with_relay_time(machine, group, json!({ "group": selection.name(group), "members": members, "lag": lag }))
     })
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::names::short;
 use super::{Named, Params, Reply, list, params, read_blocking};
 use crate::admin::cluster::refused;
-use crate::admin::group_lag::{Lags, topics_of};
+use crate::admin::group_lag::{Lags, topics_of, with_relay_time};
 use crate::admin::{AdminState, Modules};
 use crate::leader::RetentionLimits;
 use crate::state::Machine;
@@ -91,6 +91,6 @@ fn groups(machine: &Machine, topic: &Topic) -> Value {
     rows.sort_by_key(|(_, lag)| Reverse(*lag));
     list(rows, 0, |(group, lag)| match machine.share_groups().get(group) {
         Some(_) => json!({ "group": short(group), "type": "share", "lag": lag }),
-        None => json!({ "group": short(group), "lag": lag }),
+        None => with_relay_time(machine, group, json!({ "group": short(group), "lag": lag })),
     })
 }

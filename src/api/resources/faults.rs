@@ -4,7 +4,6 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 
 use crate::api::errors::told;
-use crate::config::limits::TOPIC_NAME_BYTES_MAX;
 
 /// An error code with its message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,17 +32,5 @@ pub(in crate::api) fn fault(api: ApiKey, error: E, message: impl Into<String>) -
 /// # Errors
 /// Kafka's message for the violated rule.
 pub fn check_name(name: &str) -> Result<(), String> {
-    let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    let wrong = match name {
-        "" => "the empty string is not allowed".to_owned(),
-        "." | ".." => format!("'{name}' is not allowed"),
-        _ if name.len() > TOPIC_NAME_BYTES_MAX => {
-            format!("the length of '{name}' is longer than the max allowed length {TOPIC_NAME_BYTES_MAX}")
-        }
-        _ if !name.chars().all(legal) => {
-            format!("'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
-        }
-        _ => return Ok(()),
-    };
-    Err(format!("Topic name is invalid: {wrong}"))
+    crate::config::topic_name::check(name)
 }

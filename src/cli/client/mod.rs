@@ -3,6 +3,7 @@
 //! Most commands only print an error, so they get it as text. The `pub` methods of [`Client`] must keep that form: a
 //! program reaches them through [`offsets`].
 
+pub(super) mod session;
 pub(super) mod topics;
 
 use std::sync::Arc;

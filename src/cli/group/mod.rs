@@ -151,6 +151,7 @@ fn no_such_group(group: &str) -> String {
 
 fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     const COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "log_end", "lag", "reader", "state"];
+    const RELAY_COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "delay_seconds"];
     // Each kind of group has its own table.
     let mut tables: BTreeMap<&'static [&'static str], Vec<Value>> = BTreeMap::new();
     for group in distinct(groups) {
@@ -158,11 +159,11 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
             Some(found) => (share::COLUMNS, share::rows(client, &found)?),
             None => {
                 let members = Members::fetch(client, group)?;
-                let rows = partition_rows(client, group, &members)?;
+                let mut rows = partition_rows(client, group, &members)?;
                 if members.state == "Dead" && rows.is_empty() {
                     return Err(no_such_group(group));
                 }
-                (COLUMNS, rows)
+                (if note_relay_delay(&mut rows) { RELAY_COLUMNS } else { COLUMNS }, rows)
             }
         };
         tables.entry(if groups.len() > 1 { columns } else { &columns[1..] }).or_default().extend(rows);
@@ -170,6 +171,16 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     let all: Value = tables.values().flatten().cloned().collect();
     let texts: Vec<_> = tables.into_iter().map(|(columns, rows)| Output::Rows(columns, rows).render(false)).collect();
     Ok(Output::Document(texts.join("\n"), all))
+}
+
+/// Adds a relay's delay, and returns whether these rows are a relay's. Its one offset is a time in Unix seconds.
+fn note_relay_delay(rows: &mut [Value]) -> bool {
+    let [row] = rows else { return false };
+    let Some(seconds) = row["committed"].as_i64().filter(|_| row["topic"] == crate::types::RELAY_TOPIC) else {
+        return false;
+    };
+    row["delay_seconds"] = json!((super::records::now_ms() / 1_000).saturating_sub(seconds).max(0));
+    true
 }
 
 /// Returns a row for each partition of the topics that a group has an offset in, or that a member reads. Without an

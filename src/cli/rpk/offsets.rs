@@ -153,6 +153,9 @@ impl Seek {
                 return Err(format!("group {group} has no offsets in {new}; --allow-new-topics adds them"));
             }
             let all_topics = topics.is_empty();
+            if all_topics && before.is_empty() {
+                return Err(format!("group {group} has no offsets; --topics with --allow-new-topics adds them"));
+            }
             let args = ResetArgs {
                 group,
                 topic: topics,

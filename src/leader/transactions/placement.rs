@@ -157,7 +157,7 @@ impl Placement {
 /// Returns whether this client reports a lost transaction as an abortable error, so that it can be repeated.
 fn repeats_lost_transactions(caller: &Caller) -> bool {
     matches!(caller.library(), Library::Librdkafka | Library::Java | Library::FranzGo | Library::Sarama)
-        || &*caller.software == crate::types::BENCH_SOFTWARE
+        || matches!(&*caller.software, crate::types::BENCH_SOFTWARE | crate::types::RELAY_SOFTWARE)
 }
 
 /// Returns whether a framework that cannot repeat a transaction has generated this id.

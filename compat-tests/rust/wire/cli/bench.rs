@@ -63,14 +63,30 @@ fn bench_compares_two_brokers_in_turns() {
 }
 
 #[test]
-fn bench_deletes_its_topics_after_ctrl_c() {
+fn bench_deletes_its_topics_after_ctrl_c_and_after_the_end_of_its_terminal() {
     let Some(broker) = Broker::own(&[]) else { return };
-    let mut child = katomic("bench --transactions --clients 3 --seconds 19").bootstrap(broker.addr()).spawn();
+    for signal in [Signal::INT, Signal::HUP] {
+        let bench = katomic("bench --transactions --clients 3 --seconds 19").wrapper(&["env", "--default-signal=HUP"]);
+        let mut child = bench.bootstrap(broker.addr()).spawn();
+        await_commits(&mut child);
+        kill_process(Pid::from_child(&child), signal).unwrap();
+        let output = child.wait_with_output().unwrap();
+        let is_interrupted = String::from_utf8_lossy(&output.stderr).contains("interrupted");
+        assert!(!output.status.success() && is_interrupted, "{output:?}");
+        assert!(rows(&broker, &["topic", "list"]).is_empty());
+    }
+}
+
+#[test]
+fn bench_ignores_sighup_under_nohup_and_names_the_remedy_for_topics_that_exist() {
+    let Some(broker) = Broker::own(&[]) else { return };
+    let bench = || katomic("bench --transactions --seconds 4").bootstrap(broker.addr());
+    let mut child = bench().wrapper(&["nohup"]).spawn();
     await_commits(&mut child);
-    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    let output = child.wait_with_output().unwrap();
-    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("interrupted"), "{output:?}");
-    assert!(rows(&broker, &["topic", "list"]).is_empty());
+    kill_process(Pid::from_child(&child), Signal::HUP).unwrap();
+    let second = bench().run().failed();
+    assert!(second.err.contains("TopicAlreadyExists") && second.err.contains("--topic"), "{}", second.err);
+    assert!(child.wait_with_output().unwrap().status.success());
 }
 
 #[test]
@@ -85,37 +101,53 @@ fn bench_goes_on_after_the_death_of_the_only_node_that_it_was_given() {
     assert!(output.status.success() && output.stdout.ends_with(b"Every commit is stored once.\n"), "{output:?}");
 }
 
-/// Passes requests on, but turns the first commit of all connections into an abort.
-fn drop_a_commit(mut client: TcpStream, mut node: TcpStream, commits: &AtomicUsize) -> std::io::Result<()> {
-    loop {
-        let mut size = [0; 4];
-        client.read_exact(&mut size)?;
-        let mut frame = vec![0; u32::from_be_bytes(size) as usize];
-        client.read_exact(&mut frame)?;
-        if frame[..2] == (ApiKey::EndTxn as i16).to_be_bytes() && commits.fetch_add(1, Ordering::Relaxed) == 0 {
-            // Only the number of tagged fields follows this flag.
-            *frame.iter_mut().nth_back(1).unwrap() = 0;
+/// Changes a request, or the client's connection, before the request goes on to the node.
+type Fault = fn(&mut [u8], &TcpStream);
+
+/// Starts a node behind a relay that applies `fault` to the first request of one API. Returns the relay's address too.
+fn with_first(api: ApiKey, fault: Fault) -> Option<(Broker, String)> {
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = relay.local_addr().unwrap().to_string();
+    let broker = Node::serve().flags(&format!("--advertise-kafka-addr {address}")).start_own()?;
+    let upstream = broker.addr().to_owned();
+    let pass_on = move |mut client: TcpStream, mut node: TcpStream, seen: &AtomicUsize| -> std::io::Result<()> {
+        loop {
+            let mut size = [0; 4];
+            client.read_exact(&mut size)?;
+            let mut frame = vec![0; u32::from_be_bytes(size) as usize];
+            client.read_exact(&mut frame)?;
+            if frame[..2] == (api as i16).to_be_bytes() && seen.fetch_add(1, Ordering::Relaxed) == 0 {
+                fault(&mut frame, &client);
+            }
+            node.write_all(&[&size[..], &frame].concat())?;
         }
-        node.write_all(&[&size[..], &frame].concat())?;
-    }
+    };
+    std::thread::spawn(move || {
+        let seen = Arc::new(AtomicUsize::new(0));
+        for client in relay.incoming().map(Result::unwrap) {
+            let node = TcpStream::connect(&upstream).unwrap();
+            let (mut from, mut to) = (node.try_clone().unwrap(), client.try_clone().unwrap());
+            let seen = seen.clone();
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            std::thread::spawn(move || pass_on(client, node, &seen));
+        }
+    });
+    Some((broker, address))
+}
+
+#[test]
+fn bench_deletes_a_topic_whose_creation_got_no_response() {
+    let lose_response: Fault = |_, client| client.shutdown(std::net::Shutdown::Both).unwrap();
+    let Some((broker, address)) = with_first(ApiKey::CreateTopics, lose_response) else { return };
+    katomic("bench --transactions --seconds 1 --warmup 0").bootstrap(&address).run().ok();
+    assert!(rows(&broker, &["topic", "list"]).is_empty());
 }
 
 #[test]
 fn bench_fails_if_a_broker_acknowledges_a_commit_and_drops_it() {
-    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = relay.local_addr().unwrap().to_string();
-    let Some(broker) = Node::serve().flags(&format!("--advertise-kafka-addr {address}")).start_own() else { return };
-    let upstream = broker.addr().to_owned();
-    std::thread::spawn(move || {
-        let commits = Arc::new(AtomicUsize::new(0));
-        for client in relay.incoming().map(Result::unwrap) {
-            let node = TcpStream::connect(&upstream).unwrap();
-            let (mut from, mut to) = (node.try_clone().unwrap(), client.try_clone().unwrap());
-            let commits = commits.clone();
-            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
-            std::thread::spawn(move || drop_a_commit(client, node, &commits));
-        }
-    });
+    // Only the number of tagged fields follows the flag for a commit.
+    let abort: Fault = |frame, _| *frame.iter_mut().nth_back(1).unwrap() = 0;
+    let Some((broker, address)) = with_first(ApiKey::EndTxn, abort) else { return };
     let output = katomic("bench --transactions --seconds 1 --warmup 0").bootstrap(&address).run().failed();
     assert!(output.err.contains("the check has failed: 1 transaction committed, but missing"), "{}", output.err);
     assert!(output.out.is_empty() && rows(&broker, &["topic", "list"]).is_empty());

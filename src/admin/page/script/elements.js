@@ -45,6 +45,8 @@ const link = (params, ...children) => element('a', { href: `#${query(params)}` }
 const topicLink = topic => topic == null ? quiet('(deleted topic)') : link({ view: 'topic', name: topic }, name(topic));
 const groupLink = group => link({ view: 'group', name: group }, name(group));
 const groupCell = one => [groupLink(one.group), one.type === 'share' ? quiet(' (share group)') : null];
+// A relay has no lag in records. Its offset is a time.
+const groupLag = one => one.relayed_ms == null ? count(one.lag) : since(one.relayed_ms);
 const joined = (parts, separator) => parts.flatMap((part, at) => at ? [separator, part] : [part]);
 
 // A column is its title, a function for its cell, and a class or a function for one.

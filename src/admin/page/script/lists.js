@@ -22,7 +22,7 @@ const overview = ({ topics, groups, subjects, transactions, writers, stuck_produ
   table('Groups', groups, [
     ['group', groupCell, 'text'],
     ['members', one => count(one.members), 'number'],
-    ['lag', one => count(one.lag), 'number'],
+    ['lag', groupLag, 'number'],
   ], quiet('Those with the most lag. Search to find others.')),
   subjects && table('Subjects', subjects, [
     ['subject', one => link({ view: 'subject', name: one.subject }, name(one.subject)), 'text'],
@@ -68,7 +68,7 @@ const topic = (seen, params) => [
   ]),
   table('Groups', seen.groups, [
     ['group', groupCell, 'text'],
-    ['lag', one => count(one.lag), 'number'],
+    ['lag', groupLag, 'number'],
   ], quiet('Those with the most lag.')),
   table('Partitions', seen.partitions, [
     ['partition', one => link({ view: 'records', topic: seen.topic, partition: one.partition }, one.partition)],
@@ -120,7 +120,9 @@ const shareGroup = (seen, params, lag) => [
 
 const consumerGroup = (seen, params, lag) => [
   element('h2', {}, 'Group ', name(seen.group)),
-  element('p', {}, `${seen.state ? `${seen.state}. ` : ''}Lag: ${counted(seen.lag, 'record')}.`),
+  seen.relayed_ms == null
+    ? element('p', {}, `${seen.state ? `${seen.state}. ` : ''}Lag: ${counted(seen.lag, 'record')}.`)
+    : element('p', {}, `A relay. Its delay is ${since(seen.relayed_ms)}.`),
   lag,
   seen.members ? groupMembers(seen.members) : note('Members are shown once the cluster has reached feature level 1.'),
   table('Partitions', seen.partitions, [

@@ -4,7 +4,6 @@
 
 mod producer;
 mod report;
-mod session;
 mod target;
 mod turn;
 mod verify;

@@ -12,8 +12,8 @@ use kafka_protocol::messages::{
 };
 
 use super::Workload;
-use super::session::{Action, Failure, Node, RETRY_AFTER, Session, first};
 use super::target::{REQUEST_TIMEOUT_MS, Target};
+use crate::cli::client::session::{Action, Failure, Node, RETRY_AFTER, Session, first};
 use crate::cli::client::text;
 use crate::cli::records::now_ms;
 use crate::types::records::writer::{Builder, Content, Origin};

@@ -6,11 +6,9 @@ use std::time::Duration;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
-};
+use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, DescribeQuorumRequest};
 
-use super::session::{Action, Failure, Seeds, Session, address, first};
+use crate::cli::client::session::{Action, Failure, Seeds, Session, address, first};
 use crate::cli::client::{Client, text, topic_name};
 use crate::cli::login::Login;
 use crate::client::Options;
@@ -23,6 +21,8 @@ pub(super) const REQUEST_TIMEOUT_MS: i32 = 10_000;
 const TOPIC_SETTINGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 const REPLICAS: i16 = 3;
+const LEFT_OVER: &str =
+    "if a run that was killed has left its topics, delete them, or else choose other names with --topic";
 
 /// See the module.
 pub(super) struct Target {
@@ -50,12 +50,7 @@ impl Target {
         if !client.serves(ApiKey::EndTxn) {
             return Err(format!("the broker at {bootstrap} has no transactions"));
         }
-        let request = ApiVersionsRequest::default().with_client_software_name(text(BENCH_SOFTWARE));
-        let versions = client.request(&request.with_client_software_version(text(env!("CARGO_PKG_VERSION"))), 3)?;
-        let has_second = versions
-            .finalized_features
-            .iter()
-            .any(|it| &*it.name == "transaction.version" && it.max_version_level >= 2);
+        let has_second = client.has_second_transaction_protocol()?;
         if protocol == Some(2) && !has_second {
             return Err(format!("the broker at {bootstrap} lacks transaction.version 2; use --protocol 1"));
         }
@@ -85,10 +80,21 @@ impl Target {
             .with_replication_factor(if self.seeds.addresses.len() >= REPLICAS as usize { REPLICAS } else { -1 })
             .with_configs(TOPIC_SETTINGS.map(setting).into());
         let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(REQUEST_TIMEOUT_MS);
+        let mut may_exist = false;
         self.is_katomic |= self.session.persist(|session| {
             let controller = session.controller()?;
+            // An attempt that has timed out may have created the topic.
+            let was_tried = std::mem::replace(&mut may_exist, true);
             let response = session.request(controller, &request, 7)?;
             let result = first(&response.topics)?;
+            match E::try_from_code(result.error_code) {
+                Some(E::TopicAlreadyExists) if was_tried => return Ok(false),
+                Some(E::TopicAlreadyExists) => {
+                    return Err(Failure::Final(format!("{name}: CreateTopics: TopicAlreadyExists; {LEFT_OVER}")));
+                }
+                Some(E::NotController) => may_exist = was_tried,
+                _ => {}
+            }
             Action::on_topic("CreateTopics", "Create", name)
                 .check(result.error_code, result.error_message.as_deref())?;
             Ok(result.configs.iter().flatten().any(|setting| setting.name.starts_with("katomic.")))

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::producer::Producer;
-use super::session::{Failure, INTERRUPTED, RETRY_FOR};
 use super::target::Target;
+use crate::cli::client::session::{Failure, INTERRUPTED, RETRY_FOR};
 use crate::cli::output::warn;
 use crate::cli::signals::is_interrupted;
 

@@ -7,9 +7,9 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::producer::{Key, Outcome};
-use super::session::{Action, Failure, INTERRUPTED, RETRY_FOR, Session, first};
 use super::target::Target;
 use super::{TOPICS, Workload};
+use crate::cli::client::session::{Action, Failure, INTERRUPTED, RETRY_FOR, Session, first};
 use crate::cli::client::topic_name;
 use crate::cli::output::{counted, warn};
 use crate::cli::signals::is_interrupted;

@@ -48,6 +48,7 @@ fn only_a_node_for_development_starts_without_its_config_file() {
 fn rpk_takes_quotes_around_the_items_of_its_lists() {
     let Some((rpk, node)) = Rpk::with_node(&[]) else { return };
     rpk.ok("topic create a b");
+    rpk.fails("group seek g --to start", "--topics with --allow-new-topics");
     rpk.ok("group seek g --to start --topics a,b --allow-new-topics");
     for line in [
         &*format!("topic list --brokers <{0}>,<{0}>", node.addr()),

@@ -1,0 +1,282 @@
+//! Decides what a relay commits, what it confirms to PostgreSQL, and when it stops. It is pure.
+//!
+//! A [`Progress`] lasts for one attempt. The caller gives it each [`Event`] with the time, and takes the returned
+//! [`Step`]s in order. If a step fails, the caller drops it and starts again from the stored position. Only a
+//! [`Caution`] outlasts an attempt. The scripts in `golden` show each rule.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::failure::{Stop, WayOn};
+use super::position::{Anchor, Lsn};
+use super::records::Record;
+
+#[cfg(test)]
+mod schedules;
+#[cfg(test)]
+mod scripts;
+
+/// Records are sent when this much waits.
+const WAITING_BYTES_MAX: usize = 1 << 20;
+/// It is below the default of `max.message.bytes`.
+const BATCH_BYTES_MAX: usize = 1_000_000;
+/// After this long without a transaction, a marker lets the slot advance.
+const MARKER_AFTER_MS: u64 = 5_000;
+/// The slot keeps what was relayed this recently, because Katomic's backup may lack it.
+const CONFIRM_AFTER_MS: u64 = 5_000;
+const STATUS_EVERY_MS: u64 = 1_000;
+const TRANSACTION_TIMEOUT_MS: u64 = 60_000;
+/// The default of `transaction.max.timeout.ms`.
+const LONG_TRANSACTION_TIMEOUT_MS: u64 = 900_000;
+
+/// What has happened.
+#[derive(Debug)]
+pub(super) enum Event {
+    /// A transaction follows, which has this commit.
+    Begin(Anchor),
+    Row(Record),
+    /// A row cannot become a record, for this reason and with this remedy.
+    BadRow(String, String),
+    End,
+    /// PostgreSQL has sent every transaction that commits before this LSN.
+    Keepalive(Lsn),
+    /// The stream has nothing more for now.
+    Pause,
+    /// The last [`Step::Commit`] has succeeded.
+    Committed,
+}
+
+/// What the caller must do.
+#[derive(Debug)]
+pub(super) enum Step {
+    /// Produce a part of a large transaction.
+    Produce(Piece),
+    /// Produce the records, and commit them with the position.
+    Commit(Piece),
+    Marker,
+    /// Tell PostgreSQL that the relay is alive, and needs no transaction before this LSN.
+    Status(Option<Lsn>),
+    Stop(Stop),
+}
+
+/// Records of whole transactions, or of a part of one.
+#[derive(Debug)]
+pub(super) struct Piece {
+    pub records: Vec<Record>,
+    /// The commit of the last of these transactions.
+    pub anchor: Anchor,
+    transactions: usize,
+    bytes: usize,
+}
+
+impl Piece {
+    /// Returns a transaction without records.
+    pub fn of(anchor: Anchor) -> Self {
+        Self { records: Vec::new(), anchor, transactions: 1, bytes: 0 }
+    }
+}
+
+/// A batch that the broker would never take.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub topic: String,
+    /// The row's id, if the batch has one record or the broker has named one.
+    pub id: Option<String>,
+    /// The batch's size, if it was too large and has several records.
+    pub divisible_bytes: Option<usize>,
+    pub error: String,
+}
+
+/// What a relay has learnt from its failed attempts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Caution {
+    /// Up to this commit, each transaction goes alone, so that a refusal holds back no earlier one.
+    alone_until: Lsn,
+    batch_bytes: BTreeMap<String, usize>,
+    needs_long_timeout: bool,
+}
+
+impl Caution {
+    pub fn batch_bytes_max(&self, topic: &str) -> usize {
+        self.batch_bytes.get(topic).copied().unwrap_or(BATCH_BYTES_MAX)
+    }
+
+    pub fn transaction_timeout_ms(&self) -> u64 {
+        if self.needs_long_timeout { LONG_TRANSACTION_TIMEOUT_MS } else { TRANSACTION_TIMEOUT_MS }
+    }
+
+    /// Notes that a Kafka transaction has failed at this age.
+    pub fn note_failure(&mut self, age_ms: u64) {
+        self.needs_long_timeout |= age_ms >= TRANSACTION_TIMEOUT_MS / 2;
+    }
+
+    /// Notes that a batch of `piece` was refused. Returns a stop if no further attempt can do better.
+    pub fn note_refusal(&mut self, piece: &Piece, refusal: &Refusal) -> Option<Stop> {
+        let Refusal { topic, id, divisible_bytes, error } = refusal;
+        self.alone_until = self.alone_until.max(piece.anchor.lsn);
+        if let Some(bytes) = divisible_bytes {
+            self.batch_bytes.insert(topic.clone(), bytes / 2);
+        }
+        let row = id.as_ref().map_or("a row".to_owned(), |id| format!("the row with the id {id}"));
+        (divisible_bytes.is_none() && piece.transactions == 1).then(|| Stop {
+            cause: format!("the topic {topic} refuses {row}: {error}"),
+            remedy: "Change the topic's settings so that it takes the row, and start the relay again.".to_owned(),
+            way_on: WayOn::Past(piece.anchor.lsn),
+        })
+    }
+}
+
+/// Where the stream is.
+#[derive(Debug)]
+enum Place {
+    /// This transaction must come first.
+    BeforeAnchor(Anchor),
+    InAnchor,
+    Between,
+    /// `is_large` says that a part of the transaction has been produced.
+    In {
+        open: Piece,
+        is_large: bool,
+    },
+}
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Progress {
+    place: Place,
+    /// The whole transactions that wait for a commit.
+    waiting: Option<Piece>,
+    alone_until: Lsn,
+    /// The commit that was last asked for, and when.
+    committing: (Lsn, u64),
+    /// The committed anchors that are not confirmed yet, each with the time of its success.
+    unconfirmed: VecDeque<(Lsn, u64)>,
+    confirmed: Option<Lsn>,
+    /// When the last transaction ended, or the last marker was asked for.
+    active_ms: u64,
+    status_ms: u64,
+}
+
+impl Progress {
+    /// Begins at the stored `anchor`, given the slot's confirmed LSN and the end of the log.
+    ///
+    /// # Errors
+    /// If PostgreSQL cannot send the anchor again. It would skip ahead without an error.
+    pub fn start(anchor: Anchor, (slot, log_end): (Lsn, Lsn), caution: &Caution, now_ms: u64) -> Result<Self, Stop> {
+        let lsn = anchor.lsn;
+        if slot > lsn {
+            return Err(Stop::gap(format!(
+                "the slot is at {slot}, past the position {lsn}: it was created again or read by another program, or \
+                 Katomic has returned to older data"
+            )));
+        }
+        if log_end < lsn || (log_end == lsn && anchor.time.is_some()) {
+            return Err(other_history(format!("the log ends at {log_end}, before the position {lsn}")));
+        }
+        Ok(Self {
+            place: if anchor.time.is_some() { Place::BeforeAnchor(anchor) } else { Place::Between },
+            waiting: None,
+            alone_until: caution.alone_until,
+            committing: (lsn, now_ms),
+            unconfirmed: VecDeque::from_iter(anchor.time.map(|_| (lsn, now_ms))),
+            confirmed: None,
+            active_ms: now_ms,
+            status_ms: now_ms,
+        })
+    }
+
+    /// Returns the LSN for a status that PostgreSQL has asked for.
+    pub fn confirmed(&self) -> Option<Lsn> {
+        self.confirmed
+    }
+
+    /// Returns the steps that follow from an event.
+    ///
+    /// # Errors
+    /// If the event cannot occur at this place in the stream.
+    pub fn on(&mut self, event: Event, now_ms: u64) -> Result<Vec<Step>, &'static str> {
+        let mut steps = Vec::new();
+        match (event, &mut self.place) {
+            (Event::Committed, _) => self.note_commit(now_ms),
+            (Event::Pause, _) => self.pause(now_ms, &mut steps),
+            (Event::Begin(first), Place::BeforeAnchor(anchor)) if first == *anchor => self.place = Place::InAnchor,
+            (Event::Begin(_), Place::BeforeAnchor(anchor)) => steps.push(missing(*anchor)),
+            (Event::Keepalive(sent), Place::BeforeAnchor(anchor)) if sent > anchor.lsn => steps.push(missing(*anchor)),
+            (Event::Keepalive(_), _) | (Event::Row(_) | Event::BadRow(..), Place::InAnchor) => {}
+            (Event::End, Place::InAnchor) => self.place = Place::Between,
+            (Event::Begin(next), Place::Between) => self.place = Place::In { open: Piece::of(next), is_large: false },
+            (Event::Row(record), Place::In { open, is_large }) => {
+                open.bytes += record.size_bytes();
+                open.records.push(record);
+                let is_full = |waiting: &mut Piece| waiting.bytes + open.bytes >= WAITING_BYTES_MAX;
+                steps.extend(self.waiting.take_if(is_full).map(Step::Commit));
+                if open.bytes >= WAITING_BYTES_MAX {
+                    *is_large = true;
+                    steps.push(Step::Produce(std::mem::replace(open, Piece::of(open.anchor))));
+                }
+            }
+            (Event::BadRow(cause, remedy), place) => {
+                // Between transactions, it is another program's message, which only a later LSN leaves out.
+                let way_on =
+                    if let Place::In { open, .. } = place { WayOn::Past(open.anchor.lsn) } else { WayOn::None };
+                steps.extend(self.waiting.take().map(Step::Commit));
+                steps.push(Step::Stop(Stop { cause, remedy, way_on }));
+            }
+            (Event::End, Place::In { .. }) => self.end(now_ms, &mut steps),
+            _ => return Err("its messages are out of order"),
+        }
+        if let Some(Step::Commit(piece)) = steps.first() {
+            self.committing = (piece.anchor.lsn, now_ms);
+        }
+        if now_ms.saturating_sub(self.status_ms) >= STATUS_EVERY_MS {
+            self.status_ms = now_ms;
+            steps.push(Step::Status(self.confirmed));
+        }
+        Ok(steps)
+    }
+
+    fn end(&mut self, now_ms: u64, steps: &mut Vec<Step>) {
+        let Place::In { open: mut whole, is_large } = std::mem::replace(&mut self.place, Place::Between) else {
+            return;
+        };
+        self.active_ms = now_ms;
+        if let Some(mut earlier) = self.waiting.take() {
+            earlier.records.append(&mut whole.records);
+            let (transactions, bytes) = (earlier.transactions + 1, earlier.bytes + whole.bytes);
+            whole = Piece { records: earlier.records, anchor: whole.anchor, transactions, bytes };
+        }
+        if is_large || whole.anchor.lsn <= self.alone_until {
+            steps.push(Step::Commit(whole));
+        } else {
+            self.waiting = Some(whole);
+        }
+    }
+
+    fn pause(&mut self, now_ms: u64, steps: &mut Vec<Step>) {
+        steps.extend(self.waiting.take().map(Step::Commit));
+        // Before the anchor, a marker also makes a stream that lacks it go past it.
+        let is_between = matches!(self.place, Place::Between | Place::BeforeAnchor(_));
+        if is_between && now_ms.saturating_sub(self.active_ms) >= MARKER_AFTER_MS {
+            self.active_ms = now_ms;
+            steps.push(Step::Marker);
+        }
+    }
+
+    fn note_commit(&mut self, now_ms: u64) {
+        let (lsn, began_ms) = self.committing;
+        while let Some((old, _)) = self.unconfirmed.pop_front_if(|(_, at_ms)| *at_ms + CONFIRM_AFTER_MS <= began_ms) {
+            self.confirmed = Some(old);
+        }
+        self.unconfirmed.push_back((lsn, now_ms));
+    }
+}
+
+fn missing(anchor: Anchor) -> Step {
+    Step::Stop(other_history(format!("the log lacks the last relayed transaction, which committed at {}", anchor.lsn)))
+}
+
+fn other_history(evidence: String) -> Stop {
+    Stop::gap(format!(
+        "{evidence}: PostgreSQL was restored, or a lagging standby was promoted, so the topics may have rows that the \
+         database has lost"
+    ))
+}
