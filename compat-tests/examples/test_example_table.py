@@ -4,14 +4,16 @@ import os
 import re
 import signal
 import sys
+from collections import Counter
 from pathlib import Path
 
 import psycopg
 from confluent_kafka import OFFSET_BEGINNING, TopicPartition
 from console_blocks import play
 from example_shop import EXAMPLES, Shop
-from harness import HOST, ROOT, Cluster, Failure, expect, until
-from postgres import ROLE, start_postgres
+from harness import HOST, Cluster, Failure, expect, run, until
+from harness.network import Network
+from postgres import ROLE, Server
 from pytest import mark, raises
 
 pytestmark = [mark.stage("outbox-table"), mark.extended, mark.needs("postgresql")]
@@ -23,26 +25,22 @@ WAITING = """SELECT pid FROM pg_stat_activity WHERE state = 'idle' AND query LIK
              EXCEPT SELECT pid FROM pg_locks WHERE locktype = 'advisory'"""
 
 
-def database_variables(case):
-    (port,) = case.ports()
-    start_postgres(case, port)
-    return {"PGHOST": HOST, "PGPORT": str(port), "PGUSER": ROLE, "PGDATABASE": "postgres"}
-
-
 class Outbox(Shop):
     """`sent` has the rows that were committed, in that order."""
 
-    def __init__(self, case, nodes=1):
-        self.cluster = Cluster(case, nodes, [f"num.partitions={PARTITIONS}"]).start()
+    def __init__(self, case, nodes=1, settings=()):
+        self.cluster = Cluster(case, nodes, [f"num.partitions={PARTITIONS}", *settings]).start()
+        self.server = Server(case, case.ports()[0]).start()
         super().__init__(case, "python", self.cluster.bootstrap)
-        self.variables |= database_variables(case) | {"PYTHONPATH": str(RELAY.parent)}
+        self.variables |= self.server.variables() | {"PYTHONPATH": str(RELAY.parent)}
         self.command, self.rows, case.patience = [sys.executable, RELAY], 0, 60
         self.cluster.cli("topic", "create", "invoices", "shipments", "outbox-receipts")
         self.sql(RELAY.with_suffix(".sql").read_text())
 
     def connect(self):
         def attempt():
-            return psycopg.connect(host=HOST, port=self.variables["PGPORT"], user=ROLE, dbname="postgres")
+            name = self.variables["PGDATABASE"]
+            return psycopg.connect(host=HOST, port=self.server.port, user=ROLE, dbname=name, client_encoding="utf8")
 
         return until("PostgreSQL", attempt, ignore=(psycopg.OperationalError,))
 
@@ -187,12 +185,12 @@ def test_a_second_relay_waits_and_a_replaced_one_repeats_nothing(case):
 def test_the_relay_stops_at_a_refused_row_and_without_a_receipt(case):
     outbox = Outbox(case)
     outbox.cluster.cli("topic", "config", "shipments", "max.message.bytes=10000")
-    # The client refuses the first size, and the broker the second, for only one of the topics.
+    # Both topics refuse the first size, and one of them the second.
     outbox.add(3)
     for size in 2_000_000, 20_000:
         outbox.sql(f"UPDATE outbox SET value = repeat('x', {size}) WHERE id = 2")
         words = outbox.last_words(outbox.start())
-        assert "bytes and the id 2\n" in words and "too large" in words
+        assert "bytes of the id 2\n" in words and "too large" in words
     assert not outbox.records("invoices")
     outbox.sql("DELETE FROM outbox WHERE id = 2")
     del outbox.sent[1]
@@ -214,6 +212,94 @@ def test_the_relay_stops_at_a_refused_row_and_without_a_receipt(case):
     outbox.verify()
 
 
+def test_a_table_that_would_be_shuffled_or_repeated_stops_the_relay(case):
+    outbox = Outbox(case)
+    outbox.sql("ALTER TABLE outbox ALTER id DROP IDENTITY; ALTER TABLE outbox ALTER id TYPE uuid USING NULL")
+    assert "identity column" in outbox.last_words(outbox.start())
+    outbox.sql(f"DROP TABLE outbox; {RELAY.with_suffix('.sql').read_text()}")
+    outbox.sql("CREATE ROLE limited LOGIN; GRANT ALL ON outbox TO limited")
+    outbox.sql("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
+    for verb in "SELECT", "UPDATE":
+        outbox.sql(f"CREATE POLICY may_{verb} ON outbox FOR {verb} USING (true)")
+    outbox.variables["PGUSER"] = "limited"
+    outbox.add(1)
+    for _ in range(2):
+        assert "sent rows stay" in outbox.last_words(outbox.start())
+    outbox.sql("CREATE POLICY may_delete ON outbox FOR DELETE USING (true)")
+    outbox.start()
+    outbox.verify()
+
+
+@mark.parametrize("encoding", ["UTF8", "SQL_ASCII"])
+def test_columns_arrive_as_postgresql_prints_them_at_the_partitions_of_murmur2(case, encoding):
+    outbox = Outbox(case)
+    outbox.sql(f"CREATE DATABASE other ENCODING {encoding} TEMPLATE template0")
+    outbox.variables["PGDATABASE"], wanted = "other", []
+    keys = [f"{number:08}-0000-4000-8000-000000000000" for number in range(8)]
+    for kind, literal, value in (
+        ("jsonb", """'{"paid":true,"é":1}'""", '{"é": 1, "paid": true}'.encode()),
+        ("bytea", r"'\x00ff'", b"\0\xff"),
+        ("text", "NULL", b""),
+    ):
+        table = RELAY.with_suffix(".sql").read_text().replace("key text", "key uuid").replace("text NOT NULL", kind)
+        rows = ", ".join(f"('{key}', {literal})" for key in keys)
+        outbox.sql(f"DROP TABLE IF EXISTS outbox; {table}; INSERT INTO outbox (key, value) VALUES {rows}")
+        relay = outbox.start()
+        case.wait("the rows to be sent", lambda it=relay: it.lines("committed 8 rows"))
+        outbox.kill(relay)
+        wanted += [(key.encode(), b"invoice for " + value) for key in keys]
+    assert outbox.read("invoices") == Counter(wanted)
+    outbox.cluster.cli("topic", "produce", "invoices", "--key-separator=:", stdin="".join(f"{it}:\n" for it in keys))
+    for partition in range(PARTITIONS):
+        found = outbox.cluster.cli("topic", "consume", "invoices", f"--partition={partition}", "--format=%k\\n")
+        assert set(Counter(found.split()).values()) == {4}
+
+
+def test_what_the_topics_accept_goes_through_and_a_missing_topic_is_named(case):
+    outbox = Outbox(case, settings=["auto.create.topics.enable=false"])
+    outbox.cluster.cli("topic", "delete", "shipments")
+    outbox.add(1)
+    words = outbox.last_words(outbox.start())
+    assert "shipments" in words and "UNKNOWN_TOPIC" in words and "of the id" not in words
+    outbox.cluster.cli("topic", "create", "shipments")
+    outbox.start()
+    for limit, count, length in (262144, 100, 5000), (5_000_000, 1, 1_200_000):
+        for topic in "invoices", "shipments":
+            outbox.cluster.cli("topic", "config", topic, f"max.message.bytes={limit}")
+        outbox.sql(f"INSERT INTO outbox (key, value) SELECT 'k', repeat('x', {length}) FROM generate_series(1,{count})")
+        outbox.sent += [("k", "x" * length)] * count
+        outbox.verify()
+
+
+def test_the_relay_finds_the_primary_and_leaves_the_applications_locks_alone(case):
+    outbox = Outbox(case)
+    standby = Server(case, case.ports()[0], primary=outbox.server)
+    (standby.data / "standby.signal").touch()
+    outbox.variables |= {"PGHOST": f"{HOST},{HOST}", "PGPORT": f"{standby.start().port},{outbox.server.port}"}
+    outbox.start()
+    outbox.drain()
+    assert outbox.sql("SELECT pg_try_advisory_lock('outbox'::regclass::bigint)") == [(True,)]
+    outbox.server.stop(signal.SIGINT)
+    outbox.server.start()
+    outbox.verify()
+
+
+@mark.long
+@mark.needs("root", "ip", "nft")
+def test_the_relay_notices_a_database_that_vanishes(case):
+    Network(case)
+    outbox = Outbox(case)
+    relay = outbox.start()
+    outbox.drain()
+    chain = f"chain input {{ type filter hook input priority 0; tcp dport {outbox.server.port} drop; }}"
+    run("nft", "-f", "-", stdin=f"table ip gone {{\n{chain}\n}}\n")
+    case.wait("the relay to notice", lambda: relay.lines("starting again: "))
+    run("nft", "delete table ip gone")
+    # The server has not noticed yet.
+    outbox.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'")
+    outbox.verify()
+
+
 def test_the_manuals_commands_print_what_it_shows(case):
-    (block,) = re.findall(r"```console\n(\$ psql .*?)```", (ROOT / "docs/outbox.md").read_text(), re.DOTALL)
-    play(case, [("", block)], database_variables(case))
+    (block,) = re.findall(r"```console\n(\$ psql .*?)```", RELAY.with_suffix(".md").read_text(), re.DOTALL)
+    play(case, [("", block)], Server(case, case.ports()[0]).start().variables())

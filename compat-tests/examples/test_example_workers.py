@@ -1,9 +1,11 @@
 """Runs the fan-out workers of docs/examples unchanged, through crashes and refusals."""
 
+import random
 import re
 import signal
 import time
 
+from confluent_kafka import Producer
 from example_shop import ACLS, Shop, deny, program
 from harness import Cluster, Node
 from harness.kafka import Kafka
@@ -94,6 +96,32 @@ def test_a_frozen_leader_costs_a_worker_less_than_the_clients_default_timeouts(c
         assert time.monotonic() - began < (45 if worker == "go" else 30)
         frozen.process.child.send_signal(signal.SIGCONT)
     shop.check_outputs()
+
+
+@mark.parametrize("worker", extended(*WORKERS))
+@mark.parametrize(("limit", "count", "length"), [(1048588, 1, 1_020_000), (262144, 100, 5000)], ids=["large", "many"])
+def test_what_the_topics_accept_goes_through(case, worker, limit, count, length):
+    node = Node(case).start()
+    node.cli("topic", "create", "invoices", "shipments", "-c", f"max.message.bytes={limit}")
+    shop = Shop(case, worker, node.kafka)
+    shop.sent = [(b"%d" % number, random.randbytes(length)) for number in range(count)]
+    producer = Producer({**shop.client, "message.max.bytes": 1_030_000})
+    for key, value in shop.sent:
+        producer.produce("orders", value, key)
+    producer.flush()
+    shop.start()
+    shop.check_outputs()
+
+
+@mark.parametrize("worker", extended(*TRANSACTIONAL))
+def test_a_worker_goes_on_after_its_transactional_id_has_expired(case, worker):
+    node = Node(case, ["transactional.id.expiration.ms=1000"]).start()
+    shop = Shop(case, worker, node.kafka)
+    shop.start()
+    for _ in range(3):
+        shop.feed()
+        shop.check_outputs()
+        case.wait("the id to expire", lambda: "shipping-1" not in node.cli("txn", "list"), 0.5)
 
 
 @mark.parametrize("worker", extended("go"))

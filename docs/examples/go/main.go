@@ -20,6 +20,13 @@ const attempts = 5
 
 func main() {
 	log.SetFlags(0)
+	for {
+		work()
+	}
+}
+
+// work returns only if the transactional id has expired while the worker was idle. The client cannot recover from that.
+func work() {
 	ctx := context.Background()
 	name := cmp.Or(os.Getenv("WORKER_NAME"), "shipping-1") // Unique to each instance, and the same after its restart.
 	session, err := kgo.NewGroupTransactSession(
@@ -31,8 +38,9 @@ func main() {
 		kgo.ConsumeTopics("orders"),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.AllowAutoTopicCreation(),
-		kgo.KeepRetryableFetchErrors(), // Otherwise nothing reports a missing topic.
-		kgo.RequestRetries(1000),       // The client repeats a call after a retriable error.
+		kgo.ProducerBatchMaxBytes(100_000_000), // Only a topic's own limit refuses an output.
+		kgo.KeepRetryableFetchErrors(),         // Otherwise nothing reports a missing topic.
+		kgo.RequestRetries(1000),               // The client repeats a call after a retriable error.
 		kgo.RetryTimeout(5*time.Minute),
 		kgo.AlwaysRetryEOF(), // Otherwise a crash of the leader can look like a missing login, which is fatal.
 		// By default, the client waits for minutes for a leader that has fallen silent.
@@ -44,12 +52,13 @@ func main() {
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 	)
 	exitOn(err)
+	defer session.Close()
 	// Fences an earlier instance of this name, and ends its transaction.
 	_, _, err = session.Client().ProducerID(ctx)
 	exitOn(err)
 
-	for failures := 0; failures < attempts; {
-		batch := session.PollRecords(ctx, 100)
+	for failures, orders := 0, 100; failures < attempts; {
+		batch := session.PollRecords(ctx, orders)
 		batch.EachError(checkRead)
 		if batch.NumRecords() == 0 {
 			continue
@@ -65,9 +74,14 @@ func main() {
 		var refused error
 		for _, result := range session.ProduceSync(ctx, outputs...) {
 			if refused = result.Err; refused != nil {
-				log.Printf("aborting: %s: %v", result.Record.Topic, refused)
+				first := batch.Records()[0]
+				log.Printf("aborting: %s: %v; the batch begins at offset %d of partition %d",
+					result.Record.Topic, refused, first.Offset, first.Partition)
 				break
 			}
+		}
+		if errors.Is(refused, kerr.InvalidProducerIDMapping) {
+			return
 		}
 		// End also aborts after a rebalance or an abortable error, and rewinds after any abort. Its errors are fatal.
 		committed, err := session.End(ctx, kgo.TransactionEndTry(refused == nil))
@@ -75,6 +89,10 @@ func main() {
 		if committed {
 			log.Printf("committed %d orders", batch.NumRecords())
 			failures = 0
+			continue
+		}
+		if errors.Is(refused, kerr.MessageTooLarge) && batch.NumRecords() > 1 {
+			orders = batch.NumRecords() / 2 // The client joins the outputs into batches, and never divides one.
 			continue
 		}
 		if refused == nil {

@@ -68,7 +68,10 @@ def rewind(consumer: Consumer, partitions: list[TopicPartition]) -> None:
 
 def main() -> None:
     # With this partitioner, a repeat goes to the partition of its original even if it has no key.
-    producer = Producer({**CLUSTER, "enable.idempotence": True, "partitioner": "murmur2"})
+    producer = Producer({
+        **CLUSTER, "enable.idempotence": True, "partitioner": "murmur2",
+        "message.max.bytes": 100_000_000, "batch.size": 16_384,  # Only a topic's own limit refuses an output.
+    })
     consumer = Consumer({
         **CLUSTER, "group.id": "shipping", "group.instance.id": NAME, "isolation.level": "read_committed",
         "enable.auto.commit": False, "auto.offset.reset": "earliest",

@@ -1,7 +1,7 @@
 """Writes an invoice and a shipment for each row of a PostgreSQL outbox table, exactly once, and deletes the row.
 
 The relay marks some rows with a new batch id. One Kafka transaction stores their records and a receipt with that id.
-After any failure, the receipt tells whether the marked rows were sent. table_relay.sql has the table.
+After any failure, the receipt tells whether the marked rows were sent. table_relay.md has the rest.
 """
 
 import logging
@@ -10,19 +10,36 @@ import signal
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
+from typing import Any
 from uuid import UUID, uuid4
 
 import psycopg
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 CLUSTER = {"bootstrap.servers": os.getenv("KATOMIC_BOOTSTRAP", "127.0.0.1:9092")}
+PRODUCER = {
+    "partitioner": "murmur2_random",  # As in Java, Debezium and `katomic topic produce`.
+    "message.max.bytes": 100_000_000, "batch.size": 16_384,  # Only a topic's own limit refuses a row.
+}
+DATABASE: dict[str, Any] = {
+    "client_encoding": "utf8", "target_session_attrs": "read-write",  # With several hosts, it takes the primary.
+    "connect_timeout": 10, "keepalives_idle": 10, "keepalives_interval": 5, "tcp_user_timeout": 30_000,
+}
 NAME = "outbox-relay"  # The transactional id and the group. All relays of one table share it, and no other table may.
 RECEIPTS = "outbox-receipts"  # This topic stays empty. The receipt is the metadata of the group's offset in it.
 ATTEMPTS, TIMEOUT, RENEW_SECONDS = 5, 30, 60
+LOCKS = 0x4F555442  # The first key of every relay's advisory lock, so that it is none of the application's.
+# A column as PostgreSQL prints it, or bytea as it is. COALESCE gives a domain's base type.
+BYTES = """CASE pg_typeof(COALESCE({0}, NULL)) WHEN 'bytea'::regtype THEN {0}::text::bytea
+           ELSE convert_to({0}::text, 'UTF8') END"""
 # There is no cursor, because a row can commit after rows with higher ids.
-MARK = """UPDATE outbox SET batch = %s WHERE id = ANY(ARRAY(SELECT id FROM outbox ORDER BY id LIMIT 100))
-          RETURNING id, key, value"""
-Row = tuple[int, str, str]
+MARK = f"""UPDATE outbox SET batch = %s WHERE id = ANY(ARRAY(SELECT id FROM outbox ORDER BY id LIMIT 100))
+           RETURNING id, event_id::text, {BYTES.format("key")}, {BYTES.format("value")}"""
+RISES = """SELECT FROM pg_sequence WHERE seqrelid = pg_get_serial_sequence('outbox', 'id')::regclass
+           AND seqincrement > 0 AND seqcache = 1"""
+Row = tuple[int, str, bytes | None, bytes | None]
+known_topics: set[str] = set()
 
 
 def lock(database: psycopg.Connection) -> None:
@@ -31,9 +48,16 @@ def lock(database: psycopg.Connection) -> None:
     database.execute(f"SET idle_session_timeout = '{2 * TIMEOUT}s'")  # A frozen relay loses the lock.
     logging.info("waiting until no other relay has the table")
     # A statement that waited for the lock would keep VACUUM from removing deleted rows.
-    while database.execute("SELECT pg_try_advisory_lock('outbox'::regclass::bigint)").fetchone() != (True,):
+    while database.execute(f"SELECT pg_try_advisory_lock({LOCKS}, 'outbox'::regclass::int)").fetchone() != (True,):
         time.sleep(0.5)
     logging.info("this relay has the table")
+
+
+def delete(database: psycopg.Connection, condition: str, sent: object) -> None:
+    """Deletes rows that were sent. One that stayed would be sent again and again."""
+    database.execute(f"DELETE FROM outbox WHERE {condition}", [sent])
+    if database.execute(f"SELECT FROM outbox WHERE {condition}", [sent]).rowcount:
+        sys.exit("stopped: sent rows stay after DELETE; check the table's row-level security, triggers and rules")
 
 
 def recover(database: psycopg.Connection, consumer: Consumer) -> None:
@@ -43,32 +67,49 @@ def recover(database: psycopg.Connection, consumer: Consumer) -> None:
         raise KafkaException(receipt.error)
     if not receipt.metadata and database.execute("SELECT FROM outbox WHERE batch IS NOT NULL").rowcount:
         sys.exit("stopped: the receipt is gone, so it is unknown whether the marked rows were sent")
-    database.execute("DELETE FROM outbox WHERE batch = %s", [receipt.metadata or None])
+    delete(database, "batch = %s", receipt.metadata or None)
     database.execute("UPDATE outbox SET batch = NULL WHERE batch IS NOT NULL")
+
+
+def check_topic(producer: Producer, topic: str) -> None:
+    """Names a missing or invalid topic, for which a record would only time out."""
+    if topic not in known_topics and (error := producer.list_topics(topic, TIMEOUT).topics[topic].error):
+        raise KafkaException(error, topic)
+    known_topics.add(topic)
+
+
+def report(row_id: int, error: KafkaError | None, record: Message) -> None:
+    if error is not None and error.code() == KafkaError.MSG_SIZE_TOO_LARGE:
+        logging.warning("too large for %s: a batch with %d bytes of the id %d", record.topic(), len(record), row_id)
+    elif error is not None and error.code() > 0:  # The broker's own errors are positive.
+        logging.warning("cannot write %s: %s", record.topic(), error)
+
+
+def produce(producer: Producer, row: Row, topic: str, value: bytes | None) -> None:
+    row_id, event_id, key, _ = row
+    check_topic(producer, topic)
+    producer.produce(topic, value, key, headers={"id": event_id}, on_delivery=partial(report, row_id))
 
 
 def send(producer: Producer, group: object, batch: UUID, rows: list[Row]) -> None:
     """Commits the rows' records together with the batch's receipt."""
-    try:
-        producer.begin_transaction()
-        for row_id, key, value in rows:
-            producer.produce("invoices", f"invoice for {value}", key, headers={"id": str(row_id)})
-            producer.produce("shipments", f"parcel for {value}", key, headers={"id": str(row_id)})
-        producer.send_offsets_to_transaction([TopicPartition(RECEIPTS, 0, 0, str(batch))], group, TIMEOUT)
-        producer.commit_transaction(TIMEOUT)  # Fails if any record was refused.
-    except KafkaException:
-        if sizes := [(len((key + value).encode()), row_id) for row_id, key, value in rows]:
-            logging.warning("a batch failed; its largest row has %d bytes and the id %d", *max(sizes))
-        raise
+    producer.begin_transaction()
+    for row in rows:
+        produce(producer, row, "invoices", b"invoice for " + (row[3] or b""))
+        produce(producer, row, "shipments", b"parcel for " + (row[3] or b""))
+    producer.send_offsets_to_transaction([TopicPartition(RECEIPTS, 0, 0, str(batch))], group, TIMEOUT)
+    producer.commit_transaction(TIMEOUT)  # Fails if any record was refused.
 
 
 def relay(database: psycopg.Connection) -> Iterator[None]:
     """Runs until something fails, and yields whenever it has sent a batch or found the table empty."""
+    if not database.execute(RISES).rowcount:
+        sys.exit("stopped: the ids do not rise, so rows would be shuffled; make `id` an identity column without CACHE")
     lock(database)
-    producer = Producer({**CLUSTER, "transactional.id": NAME})
+    producer = Producer({**CLUSTER, **PRODUCER, "transactional.id": NAME})
     producer.init_transactions(TIMEOUT)  # Fences every earlier relay. From here on, the receipt is final.
-    if error := producer.list_topics(RECEIPTS, TIMEOUT).topics[RECEIPTS].error:
-        raise KafkaException(error, RECEIPTS)
+    known_topics.clear()
+    check_topic(producer, RECEIPTS)
     with Consumer({**CLUSTER, "group.id": NAME}) as consumer:
         recover(database, consumer)
         group = consumer.consumer_group_metadata()
@@ -80,7 +121,7 @@ def relay(database: psycopg.Connection) -> Iterator[None]:
         batch = uuid4()
         if rows := sorted(database.execute(MARK, [batch])):
             send(producer, group, batch, rows)
-            database.execute("DELETE FROM outbox WHERE id = ANY(%s)", [[row[0] for row in rows]])
+            delete(database, "id = ANY(%s)", [row[0] for row in rows])
             logging.info("committed %d rows", len(rows))
         else:
             time.sleep(0.1)
@@ -92,7 +133,7 @@ def main() -> None:
     failures = 0
     while failures < ATTEMPTS:
         try:
-            with psycopg.connect(autocommit=True) as database:  # Like psql, it reads PGHOST, PGDATABASE and so on.
+            with psycopg.connect(autocommit=True, **DATABASE) as database:  # Like psql, it reads PGHOST and so on.
                 for _ in relay(database):
                     failures = 0
         except KafkaException as failure:

@@ -6,6 +6,7 @@ import signal
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
@@ -61,6 +62,7 @@ def report(error: KafkaError | None, output: Message) -> None:
 def main() -> None:
     producer = Producer({
         **CLUSTER, "transactional.id": NAME, "partitioner": "murmur2_random", "on_delivery": report,
+        "message.max.bytes": 100_000_000, "batch.size": 16_384,  # Only a topic's own limit refuses an output.
         "connections.max.idle.ms": 10_000, **REFRESH,  # Together they end librdkafka's hang after a restart of Kafka.
     })
     retry(producer.init_transactions)  # Fences an earlier instance of this name, and ends its transaction.
@@ -79,6 +81,8 @@ def main() -> None:
             for order in batch:
                 producer.produce("invoices", b"invoice for " + (order.value() or b""), order.key())
                 producer.produce("shipments", b"parcel for " + (order.value() or b""), order.key())
+            with suppress(SystemError):  # The client raises that for a fatal error, which the next call names.
+                producer.flush(TIMEOUT)  # Otherwise the client cannot recover once its transactional id has expired.
             retry(producer.send_offsets_to_transaction, offsets(batch, plus=1), consumer.consumer_group_metadata())
             retry(producer.commit_transaction)  # Fails if any output was refused.
             logging.info("committed %d orders", len(batch))
@@ -86,7 +90,7 @@ def main() -> None:
         except KafkaException as failure:
             if failure.args[0].fatal():
                 raise
-            logging.warning("aborting: %s", failure)
+            logging.warning("aborting: %s; the batch begins at %s", failure, offsets(batch[::-1]))
             retry(producer.abort_transaction)
             for first in offsets(batch[::-1]):
                 consumer.seek(first)  # An abort does not rewind. Without this, the batch is lost.

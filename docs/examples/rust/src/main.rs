@@ -26,7 +26,10 @@ fn work() -> Result<Infallible, Box<dyn Error>> {
     config.set("socket.timeout.ms", "5000").set("socket.connection.setup.timeout.ms", "2000");
     // Together these two end librdkafka's hang after a restart of Apache Kafka.
     config.set("connections.max.idle.ms", "10000").set("topic.metadata.refresh.interval.ms", "3000");
-    let producer = config.clone().set("transactional.id", &name).set("partitioner", "murmur2_random").create()?;
+    let mut writing = config.clone();
+    // Only a topic's own limit refuses an output.
+    writing.set("message.max.bytes", "100000000").set("batch.size", "16384");
+    let producer = writing.set("transactional.id", &name).set("partitioner", "murmur2_random").create()?;
     retry(|| FutureProducer::init_transactions(&producer, TIMEOUT))?; // Fences an earlier instance of this name.
     config.set("group.id", "shipping").set("group.instance.id", &name).set("isolation.level", "read_committed");
     config.set("enable.auto.commit", "false").set("auto.offset.reset", "earliest").remove("connections.max.idle.ms");
@@ -37,7 +40,7 @@ fn work() -> Result<Infallible, Box<dyn Error>> {
         let Some(batch) = read(&consumer)? else { continue };
         producer.begin_transaction()?;
         if let Err(error) = commit(&batch, &consumer, &producer) {
-            eprintln!("aborting: {error}");
+            eprintln!("aborting: {error}; the batch begins at {:?}", offsets(batch.iter().rev()));
             retry(|| producer.abort_transaction(TIMEOUT))?; // Fails if the error was fatal.
             for ((topic, partition), first) in offsets(batch.iter().rev()) {
                 consumer.seek(topic, partition, Offset::Offset(first), TIMEOUT)?; // Otherwise the batch is lost.

@@ -7,6 +7,7 @@ import java.util.concurrent.Future;
 import org.apache.kafka.clients.consumer.*;
 import org.apache.kafka.clients.producer.*;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.errors.InvalidPidMappingException;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.serialization.*;
 
@@ -23,13 +24,13 @@ public class Worker {
         Map<String, Object> cluster = Map.of("bootstrap.servers", BOOTSTRAP, "request.timeout.ms", 5000,
                 "socket.connection.setup.timeout.ms", 1000, "socket.connection.setup.timeout.max.ms", 2000);
         Map<String, Object> writing = new HashMap<>(cluster), reading = new HashMap<>(cluster);
-        writing.put("transactional.id", NAME);
+        // Only a topic's own limit refuses an output.
+        writing.putAll(Map.of("transactional.id", NAME, "max.request.size", 100_000_000, "buffer.memory", 100_000_000));
         reading.putAll(Map.of("group.id", "shipping", "group.instance.id", NAME,
                 "isolation.level", "read_committed", "enable.auto.commit", false,
                 "auto.offset.reset", "earliest", "max.poll.records", 100));
         try {
-            work(new KafkaConsumer<>(reading, new ByteArrayDeserializer(), new ByteArrayDeserializer()),
-                    new KafkaProducer<>(writing, new ByteArraySerializer(), new ByteArraySerializer()));
+            work(new KafkaConsumer<>(reading, new ByteArrayDeserializer(), new ByteArrayDeserializer()), writing);
             System.err.println("stopped: " + ATTEMPTS + " transactions in a row were aborted");
         } catch (RuntimeException fatal) {
             System.err.print("stopped: ");
@@ -38,14 +39,21 @@ public class Worker {
         System.exit(1);
     }
 
-    static void work(Consumer<byte[], byte[]> consumer, Producer<byte[], byte[]> producer) throws InterruptedException {
+    static Producer<byte[], byte[]> start(Map<String, Object> writing) {
+        var producer = new KafkaProducer<>(writing, new ByteArraySerializer(), new ByteArraySerializer());
         retry(producer::initTransactions); // Fences an earlier instance of this name, and ends its transaction.
+        return producer;
+    }
+
+    static void work(Consumer<byte[], byte[]> consumer, Map<String, Object> writing) throws InterruptedException {
+        var current = start(writing);
         consumer.subscribe(List.of("orders"));
         for (int failures = 0; failures < ATTEMPTS; ) {
             var batch = consumer.poll(Duration.ofSeconds(1));
             if (batch.isEmpty()) {
                 continue;
             }
+            var producer = current;
             producer.beginTransaction();
             try {
                 List<Future<RecordMetadata>> sends = new ArrayList<>();
@@ -62,8 +70,14 @@ public class Worker {
                 System.err.println("committed " + batch.count() + " orders");
                 failures = 0;
             } catch (KafkaException | ExecutionException failure) {
-                System.err.println("aborting: " + Objects.requireNonNullElse(failure.getCause(), failure));
-                retry(producer::abortTransaction); // Throws if the failure was fatal.
+                var cause = Objects.requireNonNullElse(failure.getCause(), failure);
+                System.err.println("aborting: " + cause + "; the batch ends before " + batch.nextOffsets());
+                if (cause instanceof InvalidPidMappingException) { // The transactional id has expired while idle.
+                    producer.close(Duration.ZERO);
+                    current = start(writing);
+                } else {
+                    retry(producer::abortTransaction); // Throws if the failure was fatal.
+                }
                 // An abort does not rewind. Without this, the batch is lost.
                 for (var partition : batch.partitions()) {
                     consumer.seek(partition, batch.records(partition).get(0).offset());
