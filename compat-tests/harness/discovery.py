@@ -17,8 +17,8 @@ RUN_BY_SCRIPT = {
 # Stages start in the order of their files, so the longest come first. Files that match none of these come last.
 START_ORDER = """
     harness/test_gate.py harness/test_builds.py harness/test_simulation.py test_suites.py fan-out/ link/ security/ apps/
-    mirror/ serializers/ declared/ frameworks/ examples/ jobs/ queues/ deploy/ standby/ entries/ monitors/ http-proxy/
-    old-clients/ python/ operations/backup/ scripts/bench/test_ scripts/ operations/
+    mirror/ serializers/ declared/ frameworks/ examples/ relay/ jobs/ queues/ deploy/ standby/ entries/ monitors/
+    http-proxy/ old-clients/ python/ operations/backup/ scripts/bench/test_ scripts/ operations/
 """
 
 

@@ -3,11 +3,11 @@
 import json
 import time
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from application import Application, java
-from harness import HOST, LOCAL, Failure, Process
+from harness import HOST, LOCAL, Case, Failure, Process
 from postgres import ROLE, start_postgres
 from records import KEYS
 
@@ -30,18 +30,15 @@ CONNECTOR = {
 }
 
 
-class Debezium(Application):
-    outputs = ("outbox.event.order",)
-    next_status = 0.0
+class Connect:
+    """A worker of Kafka Connect, for one connector. `jvm` has further options."""
 
-    def start(self) -> Process:
-        self.database_port, self.rest_port = self.case.ports(2)
-        self.database = start_postgres(self.case, self.database_port)
-        self.sql(CREATE)
+    def __init__(self, case: Case, bootstrap: str, nodes: int, jvm: Sequence[str] = ()) -> None:
+        self.case, (self.port,) = case, case.ports()
         worker: dict[str, object] = {
-            "bootstrap.servers": self.cluster.bootstrap,
+            "bootstrap.servers": bootstrap,
             "group.id": "connect",
-            "listeners": f"http://{HOST}:{self.rest_port}",
+            "listeners": f"http://{HOST}:{self.port}",
             "exactly.once.source.support": "enabled",
             "key.converter": "org.apache.kafka.connect.storage.StringConverter",
             "value.converter": "org.apache.kafka.connect.storage.StringConverter",
@@ -50,10 +47,37 @@ class Debezium(Application):
         }
         for store in ("config", "offset", "status"):
             worker[f"{store}.storage.topic"] = f"connect-{store}"
-            worker[f"{store}.storage.replication.factor"] = self.plan.nodes
-        (self.case.home / "worker.properties").write_text("".join(f"{key}={value}\n" for key, value in worker.items()))
+            worker[f"{store}.storage.replication.factor"] = nodes
+        (case.home / "worker.properties").write_text("".join(f"{key}={value}\n" for key, value in worker.items()))
         main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        return self.case.spawn("connect", [*java(self.case, "debezium"), main, "worker.properties"])
+        self.process = case.spawn("connect", [*java(case, "debezium"), *jvm, main, "worker.properties"])
+
+    def rest(self, method: str, path: str, body: object = None) -> Any:
+        """Connect's answer, or None if it has none yet."""
+        url = f"http://{HOST}:{self.port}/connectors/outbox/{path}"
+        data = json.dumps(body).encode() if body else None
+        request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
+        try:
+            with LOCAL.open(request, timeout=30) as response:
+                return json.loads(response.read() or "true")
+        except OSError:
+            return None
+
+    def route(self, database_port: int, more: dict[str, object] | None = None) -> None:
+        config = {**CONNECTOR, "database.port": database_port, **(more or {})}
+        self.case.wait("Connect to accept the connector", lambda: self.rest("PUT", "config", config))
+
+
+class Debezium(Application):
+    outputs = ("outbox.event.order",)
+    next_status = 0.0
+
+    def start(self) -> Process:
+        (self.database_port,) = self.case.ports()
+        self.database = start_postgres(self.case, self.database_port)
+        self.sql(CREATE)
+        self.connect = Connect(self.case, self.cluster.bootstrap, self.plan.nodes)
+        return self.connect.process
 
     def sql(self, statement: str, *parameters: int) -> int:
         """Returns the number of rows."""
@@ -61,20 +85,8 @@ class Debezium(Application):
             cursor.execute(statement, parameters)
             return cursor.rowcount
 
-    def rest(self, method: str, path: str, body: object = None) -> Any:
-        """Connect's answer, or None if it has none yet."""
-        url = f"http://{HOST}:{self.rest_port}/connectors/outbox/{path}"
-        data = json.dumps(body).encode() if body else None
-        request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=method)
-        try:
-            with LOCAL.open(request, timeout=30) as response:
-                return json.load(response)
-        except OSError:
-            return None
-
     def open_input(self) -> Callable[[range], None]:
-        config = {**CONNECTOR, "database.port": self.database_port}
-        self.case.wait("Connect to accept the connector", lambda: self.rest("PUT", "config", config))
+        self.connect.route(self.database_port)
         self.case.wait("Debezium to read the write-ahead log", lambda: self.sql(STREAMING))
         return self.insert
 
@@ -91,7 +103,7 @@ class Debezium(Application):
 
     def states(self) -> list[str]:
         """The states of the connector and its task. Raises Failure if one has failed."""
-        status = self.rest("GET", "status")
+        status = self.connect.rest("GET", "status")
         parts = [status["connector"], *status["tasks"]] if status else []
         for part in parts:
             if part["state"] == "FAILED":

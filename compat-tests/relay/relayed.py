@@ -1,0 +1,143 @@
+"""An outbox table in PostgreSQL, a cluster, and `katomic relay` between them."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Message, TopicPartition
+from harness import HOST, Case, Cluster, Process, attempt, expect, run, tools, until
+from postgres import ROLE, Server
+
+NEWEST = "postgresql=18.6"
+TOPIC = "outbox.event.order"
+# Debezium's table, which the defaults are for.
+COLUMNS = "id uuid DEFAULT gen_random_uuid(), aggregatetype text DEFAULT 'order', aggregateid text, payload jsonb"
+PUBLISH = "CREATE PUBLICATION orders FOR TABLE outbox WITH (publish = 'insert')"
+
+
+def newest_programs(case: Case) -> Path:
+    """Returns a copy that the server's user can read."""
+    copy = Path(tempfile.mkdtemp(prefix="katomic-postgres-programs."))
+    case.callback(shutil.rmtree, copy)
+    run("cp", "-a", f"{tools.conda(NEWEST).parent}/.", copy)
+    copy.chmod(0o755)
+    return copy / "bin"
+
+
+class Outbox:
+    """`sent` has the values of the committed rows, in that order. By default, a topic has one partition."""
+
+    def __init__(self, case: Case, folder: Path | None = None, nodes: int = 1, settings: Sequence[str] = ()) -> None:
+        self.case, self.cluster = case, Cluster(case, nodes, settings).start()
+        self.server = Server(case, case.ports()[0], folder).start()
+        self.variables = self.server.variables() | {"KATOMIC_BOOTSTRAP": self.cluster.bootstrap}
+        self.client: dict[str, Any] = {"bootstrap.servers": self.cluster.bootstrap, "log_level": 0}
+        self.database = "postgres"
+        self.sent: list[str] = []
+        self.numbered = self.starts = 0
+
+    def create(self, columns: str = COLUMNS, rest: str = "") -> "Outbox":
+        self.sql(f"CREATE TABLE outbox ({columns}) {rest}; {PUBLISH}")
+        self.init()
+        return self
+
+    def connect(self, autocommit: bool = False) -> psycopg.Connection[Any]:
+        def connection() -> psycopg.Connection[Any]:
+            address = f"host={HOST} port={self.server.port} user={ROLE} dbname={self.database} client_encoding=UTF8"
+            return psycopg.connect(address, autocommit=autocommit)
+
+        return until("PostgreSQL", connection, ignore=(psycopg.OperationalError,))
+
+    def sql(self, statement: str) -> Any:
+        """Returns the first value of the result."""
+        with self.connect(autocommit=True) as database:
+            cursor = database.execute(statement.encode())
+            return (cursor.fetchone() or [None])[0] if cursor.description else None
+
+    def insert(self, database: psycopg.Connection[Any], count: int = 1, table: str = "outbox") -> list[str]:
+        first, self.numbered = self.numbered, self.numbered + count
+        rows = f"SELECT n % 7, to_jsonb(n) FROM generate_series({first}, {self.numbered - 1}) n"
+        database.execute(f"INSERT INTO {table} (aggregateid, payload) {rows}".encode())
+        return [str(number) for number in range(first, self.numbered)]
+
+    def add(self, count: int = 3, table: str = "outbox") -> None:
+        with self.connect() as database:
+            self.sent += self.insert(database, count, table)
+
+    def command(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return attempt(self.case.binary, "relay", *words, env=os.environ | self.variables, seconds=120)
+
+    def init(self, *flags: str) -> str:
+        done = self.command("init", "orders", *flags)
+        expect(done.stderr, done.returncode, 0)
+        return done.stdout
+
+    def start(self, *flags: str) -> Process:
+        self.starts += 1
+        command = self.case.binary, "relay", "run", "orders", *flags
+        relay = self.case.spawn(f"relay-{self.starts}", command, env=os.environ | self.variables)
+        self.case.checks.append(relay.check_running)
+        return relay
+
+    def end(self, relay: Process, gently: bool = True) -> None:
+        """Also waits until PostgreSQL has released the slot."""
+        relay.check_running()
+        self.case.checks.remove(relay.check_running)
+        expect("the exit code after SIGTERM", relay.stop(5), 0) if gently else relay.kill()
+        self.await_free_slot()
+
+    def await_free_slot(self) -> None:
+        self.case.wait("a free slot", lambda: not self.sql("SELECT bool_or(active) FROM pg_replication_slots"), 0.05)
+
+    def last_words(self, relay: Process, cause: str) -> str:
+        """Waits for a stop with this cause, and returns its message."""
+        self.case.checks.remove(relay.check_running)
+        self.case.wait(f"the relay to stop with `{cause}`", relay.ended, 0.05)
+        message = relay.output().partition("stopped: ")[2]
+        assert relay.child.returncode == 1 and cause in message, relay.output()
+        self.await_free_slot()
+        return message
+
+    def go_on_as(self, message: str) -> None:
+        """Runs the command that a stop has printed."""
+        (at,) = re.findall(r"`katomic relay init orders --at (\S+)`", message)
+        self.init("--at", at)
+
+    def records(self, topic: str = TOPIC) -> list[Message]:
+        found: list[Message] = []
+        settings = {"group.id": "check", "enable.partition.eof": True, "enable.auto.commit": False}
+        with Consumer({**self.client, **settings, "fetch.wait.max.ms": 10}) as consumer:
+            known = consumer.list_topics(timeout=60).topics.get(topic)
+            unread: set[int | None] = set(numbers := known.partitions if known else {})
+            consumer.assign([TopicPartition(topic, number, OFFSET_BEGINNING) for number in numbers])
+            while unread:
+                record = consumer.poll(60)
+                assert record is not None, f"{topic} could not be read to its end"
+                if (error := record.error()) is None:
+                    found.append(record)
+                elif error.name() == "_PARTITION_EOF":
+                    unread.discard(record.partition())
+        return found
+
+    def values(self, topic: str = TOPIC) -> list[str]:
+        return [(record.value() or b"").decode() for record in self.records(topic)]
+
+    def check_exact(self, table: str = "outbox") -> None:
+        """Adds a last row, and compares the topic with the committed rows once that has arrived."""
+        self.add(1, table)
+        self.case.wait("the last row", lambda: self.sent[-1] in self.values()[-1:])
+        expect("the records", self.values(), self.sent)
+
+    def slot(self) -> str:
+        return str(self.sql("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'orders'"))
+
+    def await_confirmation(self) -> None:
+        """Waits until the slot has passed all that is committed now."""
+        passed = f"SELECT confirmed_flush_lsn >= '{self.sql('SELECT pg_current_wal_lsn()')}' FROM pg_replication_slots"
+        self.case.wait("the slot to advance", lambda: self.sql(f"{passed} WHERE slot_name = 'orders'"), 0.5)
