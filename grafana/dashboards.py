@@ -510,6 +510,19 @@ def transactions():
                 ("duplicates", "sum(rate(katomic_dedupe_duplicates_total{@}[$__rate_interval]))"),
                 ("keys forgotten early", "max(rate(katomic_dedupe_forgotten_early_total{@}[$__rate_interval]))"),
             ),
+            row("Relays: from a database's commit to its topics"),
+            graph(
+                "Delay of each relay",
+                "s",
+                "The age of the last relayed transaction. An idle table shows up to 5 s and one scrape interval. If it "
+                "keeps growing, read the output of `katomic relay run`. Empty without a relay.",
+                (
+                    "{{redpanda_group}}",
+                    "time() - max by (redpanda_group) "
+                    '(redpanda_kafka_consumer_group_committed_offset{@,redpanda_topic="katomic-relay"})',
+                ),
+                width=24,
+            ),
         ],
     )
 

@@ -3,6 +3,19 @@
 groups:
   - name: katomic-outbox
     rules:
+      - alert: KatomicRelayBehind
+        # A relay's offset is the time of its last relayed transaction. Markers keep it current while the table is idle.
+        expr: >-
+          time() - max by (job, redpanda_group) (redpanda_kafka_consumer_group_committed_offset{redpanda_topic="katomic-relay"}) > 120
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The relay {{ $labels.redpanda_group }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind its database"
+          description: >-
+            Its rows do not reach their topics, and PostgreSQL keeps its log for them until its disk is full or it invalidates the
+            slot. Read the relay's output: it says why it has stopped or keeps starting again. If the relay was retired, drop its
+            slot and delete this group. docs/relay.md has the steps.
       - alert: KatomicDedupeKeysForgottenEarly
         # Every node counts the same keys. The middle one: a node that replays its log after a restart counts old ones again.
         expr: quantile by (job) (0.5, increase(katomic_dedupe_forgotten_early_total[10m])) > 0

@@ -761,3 +761,16 @@ tests:
         eval_time: 90m
         exp_samples: [{labels: '{alertname="KatomicNetworkFullOnLeader",job="katomic"}', value: 1}]
       - {expr: *jobs, eval_time: 145m, exp_samples: []}
+  - name: a relay that has stood for five minutes alerts, but not one that keeps up, nor another group
+    interval: 1m
+    input_series:
+      - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="r",redpanda_topic="katomic-relay"}'
+        values: '0+60x20 1200x9 1860+60x10'
+      - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="g",redpanda_topic="orders"}'
+        values: '0+1x41'
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 24m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 27m
+        exp_samples: [{labels: '{alertname="KatomicRelayBehind",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 33m, exp_samples: []}
