@@ -11,7 +11,7 @@ from typing import Any
 
 import psycopg
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Message, TopicPartition
-from harness import HOST, Case, Cluster, Process, attempt, expect, run, tools, until
+from harness import HOST, Case, Cluster, Process, attempt, expect, run, until
 from postgres import ROLE, Server
 
 NEWEST = "postgresql=18.6"
@@ -22,12 +22,12 @@ PUBLISH = "CREATE PUBLICATION orders FOR TABLE outbox WITH (publish = 'insert')"
 
 
 def newest_programs(case: Case) -> Path:
-    """Returns a copy that the server's user can read."""
-    copy = Path(tempfile.mkdtemp(prefix="katomic-postgres-programs."))
-    case.callback(shutil.rmtree, copy)
-    run("cp", "-a", f"{tools.conda(NEWEST).parent}/.", copy)
-    copy.chmod(0o755)
-    return copy / "bin"
+    """The server's user cannot enter the cache, and conda's programs work only where they were installed."""
+    folder = Path(tempfile.mkdtemp(prefix="katomic-postgres-programs."))
+    case.callback(shutil.rmtree, folder)
+    folder.chmod(0o755)
+    run("micromamba", "create", "-q", "-y", "--override-channels", "-c", "conda-forge", NEWEST, "-p", folder / "conda")
+    return folder / "conda/bin"
 
 
 class Outbox:

@@ -172,7 +172,7 @@ def test_a_major_upgrade_as_the_guide_says(case):
     drop_slot(outbox)
     old, new = outbox.server, Server(case, case.ports()[0])
     old.stop(signal.SIGINT)
-    new.run("pg_upgrade", "--no-sync", f"-U{ROLE}", f"-b{old.folder}", f"-d{old.data}", f"-D{new.data}", "-s.")
+    new.run("pg_upgrade", "--no-sync", f"-U{ROLE}", f"-b{old.folder}", f"-d{old.data}", f"-D{new.data}")
     outbox.server = new.start()
     outbox.variables |= new.variables()
     outbox.go_on_as(outbox.last_words(outbox.start(), "belongs to another database"))
