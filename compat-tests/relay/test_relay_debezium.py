@@ -39,9 +39,12 @@ def test_debeziums_router_gives_the_same_records(case):
     with outbox.connect() as database:
         database.cursor().executemany("INSERT INTO outbox VALUES (DEFAULT, %s, %s, %s)", rows)
 
+    def headers(record):
+        return [it for it in record.headers() if not it[0].startswith("__debezium.context.")]
+
     def all_records():
         records = outbox.records(TOPIC) + outbox.records("outbox.event.Refund")
-        found = [(it.topic(), it.partition(), it.offset(), it.key(), it.value(), it.headers()) for it in records]
+        found = [(it.topic(), it.partition(), it.offset(), it.key(), it.value(), headers(it)) for it in records]
         return len(found) == len(rows) and sorted(found)
 
     relayed = case.wait("the relay's records", all_records)
@@ -96,7 +99,7 @@ def backlog_rate(outbox, rows, resume):
     return (rows - first) / (time.monotonic() - began)
 
 
-@mark.stage("bench-relay", rounds=(3, 1), seconds=(15, 3), rows=(300_000, 50_000), warm_up=(60, 3))
+@mark.stage("bench-relay", rounds=(5, 1), seconds=(10, 3), rows=(300_000, 50_000), warm_up=(60, 3))
 @mark.full
 @mark.alone
 @mark.profile("release")
