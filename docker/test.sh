@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Tests the images in the engine of engine.sh: the README's example in both, a node by the command line of a compose file for
-# Redpanda, and the three nodes of compose.yaml and of compose.secure.yaml.
+# Redpanda, the three nodes of compose.yaml and of compose.secure.yaml, and all of compose.relay.yaml.
 # usage: docker/test.sh      KATOMIC_STATIC=path does not compile
 #
 # The last line is `N passed, N failed`.
@@ -10,6 +10,7 @@ set -euo pipefail
 need kcat "apt-get install kcat"
 need openssl "apt-get install openssl"
 need curl "apt-get install curl"
+need pg_createcluster "apt-get install postgresql"
 python=$(python_venv)
 [ -n "${TEST_ENGINE:-}" ] || exec "$ROOT/docker/engine.sh" "$ROOT/docker/test.sh"
 cd "$ROOT"
@@ -121,6 +122,26 @@ try "clients in the network read" reads "one two" "${run}_default" katomic-3:909
 try "the schema registry answers" curl -fsS "http://127.0.0.1:18081/subjects"
 try "the HTTP proxy answers" curl -fsS "http://127.0.0.1:18082/topics"
 try "it goes on without its leader" goes_on_without_leader
+compose down -v >/dev/null 2>&1
+
+# ---- compose.relay.yaml ----------------------------------------------------------------------------------------------
+
+use_file docker/compose.relay.yaml
+start_all() { docker image rm katomic && { compose up -d --build || { compose logs; return 1; }; }; }
+has_records() { [ "$(eval "$2" | grep -c '{}')" = "$1" ]; }
+# Runs the two commands of the file's first lines.
+inserts_and_reads() { # the number of records
+  local commands
+  commands=$(sed -n '/^# Insert a row/,/^# Kafka/{s/^#   //;s/^docker compose -f [^ ]* exec/compose exec -T/;/^#/!p}' "$dir/compose.yaml")
+  eval "$(head -n -1 <<<"$commands")" || return 1
+  until_true 60 has_records "$1" "$(tail -n 1 <<<"$commands")" || { compose logs; return 1; }
+}
+start_again() { compose down && compose up -d; }
+try "a stand-in for PostgreSQL's image is built" compat-tests/deploy/postgres-image.sh "$(grep -o 'postgres:[0-9]\+' "$dir/compose.yaml")"
+try "one command starts PostgreSQL, a node and the relay" start_all
+try "a row becomes a record" inserts_and_reads 1
+try "new containers take over the volumes" start_again
+try "... and the next row becomes the second record" inserts_and_reads 2
 compose down -v >/dev/null 2>&1
 
 # ---- compose.secure.yaml ---------------------------------------------------------------------------------------------

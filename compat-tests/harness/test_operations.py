@@ -45,7 +45,7 @@ def test_script(line, binary, size):
 @mark.stage("containers", profile=("release", "fast"), setups="")
 @mark.full
 @mark.build
-@mark.needs("docker", "debootstrap", "kcat", *SETUPS.args)
+@mark.needs("docker", "debootstrap", "kcat", "postgresql", *SETUPS.args)
 @mark.parametrize(
     "line", ["docker/test.sh", "compat-tests/deploy/setups/run.sh --engine {setups}"], ids=["images", "setups"]
 )
