@@ -20,7 +20,7 @@ pub(crate) struct OpenCalls {
 }
 
 /// Counts a call until it is dropped, also after a panic.
-struct Call<'a>(&'a AtomicUsize);
+pub(crate) struct Call<'a>(&'a AtomicUsize);
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
@@ -45,7 +45,12 @@ impl OpenCalls {
         is_overdue
     }
 
-    fn begin(&self) -> Call<'_> {
+    /// Returns whether a call is still open that began before [`OpenCalls::is_one_overdue`] last returned false.
+    pub fn is_one_slow(&self) -> bool {
+        self.open[1 - self.current.load(Ordering::Relaxed)].load(Ordering::Relaxed) > 0
+    }
+
+    pub fn begin(&self) -> Call<'_> {
         let open = &self.open[self.current.load(Ordering::Relaxed)];
         open.fetch_add(1, Ordering::Relaxed);
         Call(open)

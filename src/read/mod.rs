@@ -250,7 +250,7 @@ impl Reader {
                 return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, false);
             }
             view.read(&self.segments, params, |visible, span| {
-                self.segments.read_tail(params.of.partition, visible, span).transpose()
+                self.segments.read_to_send(params.of.partition, visible, span, false).transpose()
             })
         });
         if let Some(gathered) = in_memory {
@@ -264,7 +264,7 @@ impl Reader {
                     return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, true);
                 }
                 view.read(&segments, params, |visible, span| {
-                    let local = segments.read_local(params.of.partition, visible, span);
+                    let local = segments.read_to_send(params.of.partition, visible, span, true);
                     Some(local.transpose().unwrap_or_else(|| cold.take(params.of, span, &mut evicted)))
                 })
             });

@@ -138,6 +138,7 @@ impl Segments {
             transfers: Transfers::default(),
             compactor: Compactor::default(),
             damage: Damage::default(),
+            verifications: shared::verified::Verifications::new(),
             scrub: Scrub::default(),
             cache: OnceLock::new(),
             has_new_evictions: AtomicBool::new(false),

@@ -264,6 +264,13 @@ impl<S: Source> Walk<S> {
         self.file_crc = None;
     }
 
+    /// Moves to a place that another walk has reached by verifying the batches from here on.
+    pub(in crate::segments) fn trust_until(&mut self, place: Place) {
+        if place != self.place {
+            (self.place, self.trusted, self.file_crc) = (place, place, None);
+        }
+    }
+
     /// Verifies the batch that was just peeked, and moves past it.
     pub(in crate::segments) fn verify(&mut self, header: &Header) -> Result<(), Fault> {
         if self.checksum(header).map_err(|error| self.failed(error))? != header.crc {

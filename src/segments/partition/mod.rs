@@ -11,16 +11,17 @@
 
 pub(super) mod aborted;
 mod archived;
+pub(super) mod patched;
 pub(super) mod pending;
 pub(super) mod scans;
 pub(super) mod staged_run;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU32;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{BufMut, BytesMut};
 use parking_lot::Mutex;
 
 use super::format::segment::{Measure, Segment};
@@ -31,12 +32,17 @@ use crate::types::{LogIndex, Offset, PartitionFacts, RecordBatch, TopicPartition
 use aborted::TailTransactions;
 pub(super) use archived::Archived;
 pub(crate) use archived::Evictable;
+use patched::patched;
 use pending::Pending;
 use staged_run::{StagedRun, is_hidden};
 
 /// A consumer that keeps up reads one of the last few batches, so this many are scanned before a binary search. They
 /// are in the CPU cache, and the batches that the search visits are not.
 const NEAR_THE_END_BATCHES: usize = 32;
+
+/// A *backlog* is at least this many bytes, in at least this many batches. Sending it from its file costs half as much
+/// as collecting it in memory. Less would not pay for the switch to a thread that may block.
+const BACKLOG: (usize, usize) = if cfg!(test) { (2_000, 16) } else { (256 << 10, 64) };
 
 /// A batch with its assigned offsets.
 #[derive(Clone, Debug)]
@@ -257,6 +263,22 @@ impl Tail {
         TailRead::Found(ReadBatches { cut, ..read }, next)
     }
 
+    /// Returns the offsets from the end of a [`BACKLOG`] to the end of the span, if the span begins with one.
+    pub(super) fn after_backlog(&self, visible: LogIndex, span: Span) -> Option<Range<i64>> {
+        let (bytes_min, batches_min) = BACKLOG;
+        let is_possible = span.from.saturating_add(batches_min as i64) <= self.end && span.bytes_max >= bytes_min;
+        if !is_possible || span.from < self.begin().max(self.log_start(visible)) {
+            return None;
+        }
+        let (mut bytes, until) = (0, span.until.min(self.high_watermark(visible)));
+        let batches = self.batches.range(self.count_before(span.from)..).map_while(TailItem::as_batch);
+        let (before, last) = batches.take_while(|batch| batch.base < until).enumerate().find(|(_, batch)| {
+            bytes += batch.records.size_bytes();
+            bytes >= bytes_min
+        })?;
+        (before + 1 >= batches_min).then_some(last.next..until)
+    }
+
     /// Calls `visit` with up to `count` visible items from offset `from` on. Returns the offset to continue from, which
     /// is `from` if no item is left. Returns None if `from` is before the tail.
     pub(super) fn scan(
@@ -321,26 +343,6 @@ impl Tail {
         }
         bytes
     }
-}
-
-/// Builds a read result without copying the batches. Only their patched prefixes are new, and share one allocation.
-pub(super) fn patched<'a>(batches: impl Iterator<Item = &'a TailBatch>) -> ReadBatches {
-    let mut read = ReadBatches::default();
-    let mut prefixes = BytesMut::new();
-    let mut rests = Vec::new();
-    for batch in batches {
-        prefixes.put_slice(&batch.prefix());
-        rests.push(batch.records.bytes().slice(PATCHED_BYTES..));
-        read.bytes += batch.records.size_bytes();
-        read.records += batch.records.record_count().unsigned_abs() as u64;
-    }
-    let mut prefixes = prefixes.freeze();
-    read.pieces.reserve_exact(2 * rests.len());
-    for rest in rests {
-        read.pieces.push(prefixes.split_to(PATCHED_BYTES).into());
-        read.pieces.push(rest.into());
-    }
-    read
 }
 
 /// The segments of a partition.

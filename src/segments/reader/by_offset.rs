@@ -1,12 +1,24 @@
 //! Reads a partition from an offset on, at a visible index: through its segments, and then from its tail.
+//!
+//! A fetch takes a long run of small batches from the file although the tail has it too, because it is then sent
+//! without a copy. If the file fails, the tail serves it.
 
 use super::Reading;
-use crate::segments::partition::TailRead;
+use crate::segments::partition::{Partition, TailRead};
 use crate::segments::{ReadBatches, SegmentError, Segments, Span};
 use crate::types::{LogIndex, Offset, TopicPartition};
 
 /// Batches, and the offset from which the next read continues.
 type Read = (ReadBatches, i64);
+
+/// Where a read takes its batches from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sources {
+    All,
+    Local,
+    /// The files are preferred for a backlog.
+    LocalToSend,
+}
 
 impl Segments {
     /// Reads whole batches, starting with the one that contains `from`, up to about `bytes_max`. If `at_least_one` is
@@ -29,7 +41,7 @@ impl Segments {
 
     /// Reads a span as [`Segments::read`] does.
     pub(crate) fn read_span(&self, of: TopicPartition, visible: LogIndex, span: Span) -> Result<Read, SegmentError> {
-        Ok(self.read_where(of, visible, span, true)?.expect("a read that may download always has a result"))
+        Ok(self.read_where(of, visible, span, Sources::All)?.expect("a read that may download always has a result"))
     }
 
     /// Reads a span, but returns None if the first batch would have to be downloaded.
@@ -39,7 +51,40 @@ impl Segments {
         visible: LogIndex,
         span: Span,
     ) -> Result<Option<Read>, SegmentError> {
-        self.read_where(of, visible, span, false)
+        self.read_where(of, visible, span, Sources::Local)
+    }
+
+    /// Reads a span for a fetch. Returns None if the first batch would have to be downloaded, or if a file should be
+    /// read and `may_block` is not set.
+    pub(crate) fn read_to_send(
+        &self,
+        of: TopicPartition,
+        visible: LogIndex,
+        span: Span,
+        may_block: bool,
+    ) -> Result<Option<Read>, SegmentError> {
+        if may_block {
+            return self.read_where(of, visible, span, Sources::LocalToSend);
+        }
+        let partition = self.find(of, visible)?;
+        if self.written_backlog(&partition, visible, span).is_some() {
+            return Ok(None);
+        }
+        read_tail(&partition, visible, span)
+    }
+
+    /// Returns the offset up to which the files have the span, if it begins with a backlog and the disk is not slow.
+    fn written_backlog(&self, partition: &Partition, visible: LogIndex, span: Span) -> Option<i64> {
+        let rest = partition.tail.lock().after_backlog(visible, span)?;
+        let written = partition.files.lock().segments.last()?.next;
+        (written >= rest.start && !self.shared.disk_calls.is_one_slow()).then(|| written.min(rest.end))
+    }
+
+    fn read_backlog(&self, partition: &Partition, visible: LogIndex, span: Span) -> Option<Read> {
+        let until = self.written_backlog(partition, visible, span)?;
+        let segment = partition.segment_from(span.from).filter(|segment| segment.base <= span.from)?;
+        let reading = Reading::open(&self.shared, partition, segment).ok()?.filter(|it| !it.is_cold())?;
+        reading.read(span.from, until, span.bytes_max, span.at_least_one).ok().filter(|(_, next)| *next > span.from)
     }
 
     fn read_where(
@@ -47,14 +92,22 @@ impl Segments {
         partition: TopicPartition,
         visible: LogIndex,
         span: Span,
-        may_download: bool,
+        sources: Sources,
     ) -> Result<Option<Read>, SegmentError> {
         let partition = self.find(partition, visible)?;
         let (mut read, mut from) = (ReadBatches::default(), span.from);
         loop {
             let bytes_max = span.bytes_max.saturating_sub(read.bytes);
             let at_least_one = span.at_least_one && read.bytes == 0;
-            let in_tail = partition.tail.lock().read(visible, Span { from, bytes_max, at_least_one, ..span });
+            let rest = Span { from, bytes_max, at_least_one, ..span };
+            if sources == Sources::LocalToSend
+                && let Some((more, next)) = self.read_backlog(&partition, visible, rest)
+            {
+                read.extend(more);
+                from = next;
+                continue;
+            }
+            let in_tail = partition.tail.lock().read(visible, rest);
             let until = match in_tail {
                 TailRead::OutOfRange => return Err(SegmentError::OffsetOutOfRange),
                 TailRead::Found(more, next) => {
@@ -75,7 +128,7 @@ impl Segments {
             let segment = partition.segment_to_read(from).ok_or(SegmentError::OffsetOutOfRange)?;
             let opened = Reading::open(&self.shared, &partition, segment).transpose();
             let Some(opened) = opened else { continue };
-            if !may_download && opened.as_ref().is_ok_and(Reading::is_cold) {
+            if sources != Sources::All && opened.as_ref().is_ok_and(Reading::is_cold) {
                 return Ok((read.bytes > 0).then_some((ReadBatches { cut: true, ..read }, from)));
             }
             let (more, next) = match opened.and_then(|reading| reading.read(from, until, bytes_max, at_least_one)) {
@@ -116,11 +169,15 @@ impl Segments {
         visible: LogIndex,
         span: Span,
     ) -> Result<Option<Read>, SegmentError> {
-        let in_tail = self.find(of, visible)?.tail.lock().read(visible, span);
-        match in_tail {
-            TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
-            TailRead::Found(read, next) => Ok(Some((read, next))),
-            TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
-        }
+        read_tail(&*self.find(of, visible)?, visible, span)
+    }
+}
+
+fn read_tail(partition: &Partition, visible: LogIndex, span: Span) -> Result<Option<Read>, SegmentError> {
+    let in_tail = partition.tail.lock().read(visible, span);
+    match in_tail {
+        TailRead::OutOfRange => Err(SegmentError::OffsetOutOfRange),
+        TailRead::Found(read, next) => Ok(Some((read, next))),
+        TailRead::InFiles(_) | TailRead::Staged(_) => Ok(None),
     }
 }

@@ -1,10 +1,12 @@
 //! Reads from one segment: an index lookup, then a walk that verifies every batch before it is returned.
 //!
 //! Only completely written batches are read here, so a batch that fails a check is damaged. The read ends before it,
-//! and the segment is listed for repair. A large result is not copied, but sent directly from the file.
+//! and the segment is listed for repair. A large result is not copied, but sent directly from the file. Its
+//! batches are not verified again if that was done in the last minute (`shared/verified.rs`).
 
 mod by_offset;
 pub(super) mod by_time;
+mod run;
 pub(super) mod slices;
 pub(super) mod span;
 pub(super) mod staged;
@@ -28,6 +30,7 @@ use super::shared::damage::Finding;
 use super::{ReadBatches, ReadPiece, SegmentError};
 use crate::disk::File;
 use crate::types::Offset;
+use run::{Verified, verify_while};
 use slices::FileRange;
 
 /// A result of this size or more is sent from the file. Below it, the system call costs more than the copy. The value
@@ -210,14 +213,21 @@ impl<'a> Reading<'a> {
         // Sending from a cold file could block a connection's thread.
         let is_sent = end_max - start >= SEND_BYTES_MIN && !self.is_cold();
         let counted = is_sent.then(|| self.shared.files.range_permit()).flatten();
-        walk.expect_until(end_max);
         if counted.is_some() {
             self.log.fetch_ahead(start, end_max - start);
-        } else {
-            walk.buffer_expected();
         }
         let mut found = Verified::default();
-        if let Err(fault) = verify_while(&mut walk, |next| next.end() <= end_max && next.base < until, &mut found) {
+        let is_damaged = || self.shared.damage.finding((self.partition.id, self.segment.name())).is_some();
+        let verified = if counted.is_some() && !is_damaged() {
+            self.verify_unless_remembered(&mut walk, end_max, until, &mut found)
+        } else {
+            walk.expect_until(end_max);
+            if counted.is_none() {
+                walk.buffer_expected();
+            }
+            verify_while(&mut walk, |next| next.end() <= end_max && next.base < until, &mut found)
+        };
+        if let Err(fault) = verified {
             if walk.place().position == start {
                 return Err(fault);
             }
@@ -346,37 +356,4 @@ impl<'a> Reading<'a> {
         })?;
         Ok(best)
     }
-}
-
-/// What a run of verified batches holds.
-#[derive(Default)]
-struct Verified {
-    records: u64,
-    /// Where its fillers are in the file.
-    fillers: Vec<Range<u64>>,
-}
-
-impl Verified {
-    /// Copies the other batches out of `bytes`, which begin at the position `start`.
-    fn without_fillers(&self, start: u64, bytes: &[u8]) -> Bytes {
-        let (mut kept, mut from) = (Vec::with_capacity(bytes.len()), 0);
-        for filler in &self.fillers {
-            kept.extend_from_slice(&bytes[from..(filler.start - start) as usize]);
-            from = (filler.end - start) as usize;
-        }
-        kept.extend_from_slice(&bytes[from..]);
-        kept.into()
-    }
-}
-
-/// Verifies batches while `is_wanted` holds.
-fn verify_while(walk: &mut Walk, is_wanted: impl Fn(&Header) -> bool, found: &mut Verified) -> Result<(), Fault> {
-    while let Some(header) = walk.peek()?.filter(&is_wanted) {
-        walk.verify(&header)?;
-        found.records += u64::from(header.records);
-        if header.is_filler() {
-            found.fillers.push(header.position..header.end());
-        }
-    }
-    Ok(())
 }

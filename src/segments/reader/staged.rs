@@ -13,8 +13,9 @@ use bytes::Bytes;
 
 use crate::segments::files::Files;
 use crate::segments::format::segment::{Kind, Roll, SegmentName};
+use crate::segments::partition::patched::patched;
 use crate::segments::partition::staged_run::StagedRun;
-use crate::segments::partition::{Partition, TailBatch, patched};
+use crate::segments::partition::{Partition, TailBatch};
 use crate::segments::{ReadBatches, SegmentError, Segments, reader};
 use crate::state::command::BatchRef;
 use crate::types::{LogIndex, RecordBatch};

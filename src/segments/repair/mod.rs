@@ -280,6 +280,7 @@ impl Segments {
         let (result, partition) = (Repair { shared, replicas, partition, segment }.run(finding), key.0.partition);
         match result {
             Ok(()) => {
+                shared.verifications.clear();
                 shared.damage.mark_repaired(key);
                 tracing::info!(%topic, partition, file = %file.display(), "a damaged segment is intact again");
             }

@@ -6,6 +6,7 @@ pub(super) mod received;
 pub(super) mod scrub;
 pub(super) mod space;
 pub(super) mod transfers;
+pub(super) mod verified;
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -27,6 +28,7 @@ use damage::Damage;
 use scrub::Scrub;
 use space::Space;
 use transfers::Transfers;
+use verified::Verifications;
 
 /// What the handles, the readers and the writer thread share.
 pub(super) struct Shared {
@@ -40,6 +42,7 @@ pub(super) struct Shared {
     pub transfers: Transfers,
     pub compactor: Compactor,
     pub damage: Damage,
+    pub verifications: Verifications,
     pub scrub: Scrub,
     /// Downloads evicted segments. It is not set on a node without an object store.
     pub cache: OnceLock<crate::store::Cache>,

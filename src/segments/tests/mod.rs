@@ -1,5 +1,6 @@
 //! Tests of the whole `segments` module, on the faulty disk that loses unsynced data.
 
+mod backlog;
 mod compaction;
 mod crash;
 mod damage;
@@ -9,6 +10,7 @@ mod hostile;
 mod linked;
 mod merge;
 mod model;
+mod remembered;
 mod repair;
 mod roll;
 mod send_order;
