@@ -7,13 +7,14 @@ import time
 from collections.abc import Callable
 
 import clients
+import replay
 import servers
 import steady
 from harness import attempt
 from harness.needs import lacks
 from rounds import Side
 from servers import Katomic, Server, Setup
-from stage import Stage
+from stage import Form, Stage
 
 PRODUCERS = (1, 10, 100)
 BULK_PRODUCERS = (0, 1, 4)
@@ -173,6 +174,24 @@ def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
         stage.compare(f"{prefix}produce-{size}", f"produce --size {size} --max-bytes 100GB", pair)
     stage.compare(f"{prefix}consume", f"consume --bytes {stage.form.consume_mb}MB", pair)
     stage.note(f"{prefix}memory", {label: {"mib": server.resident_mib()} for label, server in pair.items()})
+
+
+def replays(stage: Stage) -> None:
+    """Groups read stored batches: again and again, for the first time, and at the end of the log."""
+    form, kafka = stage.form, stage.stack.enter_context(servers.kafka(1, "plain", stage.results.out))
+    among: dict[str, Server] = {"katomic": stage.katomic(Setup(1)), "kafka": kafka}
+    among |= {"baseline": stage.katomic(Setup(1, 1, binary=form.baseline))} if form.baseline else {}
+    scale = form.consume_mb / Form.consume_mb
+    for shape in replay.SHAPES.values():
+        topics = {label: replay.Topic(server, shape, scale) for label, server in among.items()}
+        stage.measure(f"replay-{shape.records}", {label: Side(it.server, it.repeated) for label, it in topics.items()})
+        for topic in topics.values():
+            topic.command("delete")
+        # The repeated replay has warmed Kafka up for this one.
+        sides = {label: Side(it, functools.partial(replay.first, it, shape, scale)) for label, it in among.items()}
+        stage.results.measure(f"1-first-replay-{shape.records}", sides, form.rounds, 0, 0)
+    flags = "-readers 100 -rate 2000 -open"
+    stage.measure("live-readers", {label: franz_go(server, flags) for label, server in among.items()})
 
 
 def transactions_against_baseline(stage: Stage) -> None:
@@ -440,6 +459,7 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "checks"): checks,
     (1, "floor"): against_floor,
     **{(1, variant): kafka_stage(variant) for variant in ("plain", "fsync")},
+    (1, "replay"): replays,
     (1, "checks"): checks,
     (1, "recovery"): recovery,
     (1, "flat"): flat,

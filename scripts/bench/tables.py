@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 import links
+from replay import SHAPES
 from rounds import Results, Row
 from stages import BULK_PRODUCERS, CODECS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
 from steady import SPREADS
@@ -205,6 +206,18 @@ def one_node() -> Iterator[Figure]:
     yield Figure("commit p50 on a full node, ms", "1-flat", P50, "little", 1.2, "much")
 
 
+def replays() -> Iterator[Figure]:
+    for peer in ("kafka", "baseline"):
+        for (title, shape), first in zip(SHAPES.items(), (0.9, 0.7), strict=True):
+            row = f"replay-{shape.records}"
+            yield Figure(f"repeated replay, {title}, MB/s", f"1-{row}", "mb_per_s", peer, 1.0)
+            yield Figure(f"repeated replay, {title}, server CPU for a MB, µs", f"1-{row}", "cpu_us", peer, 1.0)
+            yield Figure(f"first replay, {title}, MB/s", f"1-first-{row}", "mb_per_s", peer, first)
+        for percentile, target in ("p50", None), ("p99", 1.0):
+            title = f"100 readers at the end of the log, delivery {percentile}, ms"
+            yield Figure(title, "1-live-readers", f"delivery_{percentile}_ms", peer, target)
+
+
 def librdkafka() -> Iterator[Figure]:
     for records in (3, 128):
         row = f"3-librdkafka-{records}"
@@ -357,6 +370,7 @@ def all_tables(results: Results) -> dict[str, str]:
         "validation": comparisons(results, validation()),
         "realtime": comparisons(results, realtime()),
         "one-node": comparisons(results, one_node()),
+        "replay": comparisons(results, replays()),
         "other-kafkas": comparisons(results, other_kafkas()),
         "baseline": comparisons(results, baseline()),
         "readings": readings(results),

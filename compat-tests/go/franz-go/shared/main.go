@@ -37,6 +37,7 @@ var (
 	partitions = flag.Int("partitions", 4, "partitions of the small records' topic")
 	producers  = flag.Int("bulk", 0, "bulk producers")
 	commits    = flag.Bool("commits", false, "each small write is a transaction, and lasts until its commit")
+	open       = flag.Bool("open", false, "small writes do not wait for each other, and each is a batch of its own")
 	warmup     = flag.Float64("warmup", 1, "seconds before the measured span")
 	duration   = flag.Float64("duration", 3, "seconds of the measured span")
 	started    = time.Now()
@@ -138,6 +139,9 @@ func (r *run) send(writer *kgo.Client, records ...*kgo.Record) {
 // Writes one record at a time for so many seconds, and returns the latencies. A stamped record has the time of its send.
 func (r *run) write(writer *kgo.Client, seconds float64, stamped bool) (latencies []time.Duration) {
 	end := time.Now().Add(time.Duration(seconds * float64(time.Second)))
+	if *open {
+		return r.writeOnSchedule(writer, int(seconds**rate), stamped)
+	}
 	for *rate > 0 && time.Now().Before(end) {
 		record, sent := r.record(len(latencies)), time.Now()
 		if stamped {
@@ -151,6 +155,25 @@ func (r *run) write(writer *kgo.Client, seconds float64, stamped bool) (latencie
 		time.Sleep(time.Duration(float64(time.Second) / *rate) - time.Since(sent))
 	}
 	time.Sleep(time.Until(end))
+	return latencies
+}
+
+// Sends each record when it is due, and returns the latencies from then on.
+func (r *run) writeOnSchedule(writer *kgo.Client, count int, stamped bool) []time.Duration {
+	began, latencies := time.Now(), make([]time.Duration, count)
+	var writes sync.WaitGroup
+	for number := range count {
+		record, due := r.record(number), began.Add(time.Duration(float64(number) / *rate * float64(time.Second)))
+		if stamped {
+			binary.LittleEndian.PutUint64(record.Value, uint64(due.Sub(started)))
+		}
+		time.Sleep(time.Until(due))
+		writes.Go(func() {
+			r.send(writer, record)
+			latencies[number] = time.Since(due)
+		})
+	}
+	writes.Wait()
 	return latencies
 }
 
@@ -180,6 +203,9 @@ func main() {
 	options := []kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner())}
 	if *commits {
 		options = append(options, kgo.TransactionalID(r.topic))
+	}
+	if *open {
+		options = append(options, kgo.ProducerBatchMaxBytes(2*smallBytes))
 	}
 	writer := connect(options...)
 	admin := kadm.NewClient(writer)
