@@ -476,7 +476,7 @@ def transactions():
             graph(
                 "Served like any other client",
                 "ops",
-                "Produce requests of workers that did not get the single entry, by reason. docs/fused.md tells "
+                "Produce requests of workers that did not get the single entry, by reason. docs/reference/fused.md tells "
                 "what a worker must do to get it.",
                 ("{{reason}}", "sum by (reason) (rate(katomic_outbox_fallbacks_total{@}[$__rate_interval]))"),
             ),

@@ -4,7 +4,7 @@
 #                         [--kafka-window S] [--baseline BINARY] [--resume [DIR]] [--keep]
 #                         [--megabits N] [--queue-ms MS] [--congestion cubic|bbr] [--settle S]
 #
-# --help explains the options, and docs/benchmarks.md the method.
+# --help explains the options, and docs/reference/benchmarks.md the method.
 # KATOMIC_BIN names a binary, so that none is built. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the ports.
 # For BENCH_TOOLS, see scripts/bench/tools.sh.
 set -euo pipefail

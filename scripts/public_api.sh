@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compares the library's public items with those of a release, by rustdoc's JSON. It fails if an outside program could
-# stop compiling: see "Compatibility promises" in docs/development.md.
+# stop compiling: see "Compatibility promises" in docs/internals/development.md.
 # usage: scripts/public_api.sh [COMMIT]    by default the last line of scripts/releases.txt
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

@@ -21,7 +21,7 @@ while [ $# -gt 0 ]; do
   shift
 done
 [ ${#arches[@]} -gt 0 ] || arches=(x86_64 aarch64)
-grep -qxF "## $version" docs/CHANGELOG.md || die "docs/CHANGELOG.md has no section for $version"
+grep -qxF "## $version" docs/reference/CHANGELOG.md || die "docs/reference/CHANGELOG.md has no section for $version"
 need cargo "the Rust toolchain (README.md)"
 need python3 "apt-get install python3 python3-venv"
 need ip "apt-get install iproute2"
@@ -44,7 +44,7 @@ lay_out() {
   ! grep -q NEEDED <(readelf --dynamic "$program") || die "$program is not static"
   install -D "$program" "$1/bin/katomic"
   install -D -m 644 -t "$1/lib/systemd/system" docker/katomic.service
-  install -D -m 644 -t "$share/doc/katomic" LICENSE README.md docs/CHANGELOG.md docs/katomic.toml
+  install -D -m 644 -t "$share/doc/katomic" LICENSE README.md docs/reference/CHANGELOG.md docs/katomic.toml
   python3 -B scripts/release/licences.py "$2-unknown-linux-gnu" >"$share/doc/katomic/LICENSE.crates"
   cat /usr/share/doc/libc6/copyright /usr/share/common-licenses/LGPL-2.1 >"$share/doc/katomic/LICENSE.glibc"
   mkdir -p "$share"/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}

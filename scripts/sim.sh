@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the simulator: real nodes in virtual time (docs/testing.md).
+# Runs the simulator: real nodes in virtual time (docs/internals/testing.md).
 #
 #   scripts/sim.sh [--tests FILTER...]        the scenarios, 200 seeds and half as many walks; or only some tests
 #   scripts/sim.sh --short [COUNT]            the same with 50 or COUNT seeds, on the dependencies of the debug build

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the checks of docs/testing.md. --help explains the flags.
+# Runs the checks of docs/internals/testing.md. --help explains the flags.
 # usage: scripts/test.sh [--extended | --full | --only STAGE... | --list] [--short] [--size NAME=VALUE]...
 set -euo pipefail
 . "$(dirname "$0")/../compat-tests/lib.sh"

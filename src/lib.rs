@@ -1,7 +1,7 @@
 //! Katomic: a Kafka-wire-compatible broker in which every write of a cluster is an entry of one Raft log.
 //!
 //! The entry point is `server::run`, which starts a node and returns when it has stopped. The modules follow in reading
-//! order, and `docs/architecture.md` follows one commit through them.
+//! order, and `docs/internals/architecture.md` follows one commit through them.
 //!
 //! Five modules are pure: `types`, `state`, `leader`, `schemas` and `registry`. They deny the clocks, threads and
 //! unordered maps that `.clippy.toml` lists, so that the same input always gives the same result.

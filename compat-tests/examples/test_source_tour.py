@@ -1,4 +1,4 @@
-"""Compares the tour in docs/architecture.md with the source.
+"""Compares the tour in docs/internals/architecture.md with the source.
 
 The text of a link to a Rust file names an item of that file. A code block is an excerpt of the last linked file.
 """

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-MANUAL = " ".join((HERE / "../../docs/schema-formats.md").read_text().split())
+MANUAL = " ".join((HERE / "../../docs/reference/schema-formats.md").read_text().split())
 EXAMPLES = 4
 
 # The writer's text and the reader's.

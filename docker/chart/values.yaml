@@ -23,7 +23,7 @@ storage:
     # accessKey and secretKey, each as {name: SECRET, key: KEY}. Azure's shared key is secretKey.
     credentialsSecretRef: {}
 
-# Any of docs/settings.md and docs/security-settings.md, such as `log.retention.ms: 30d`.
+# Any of docs/reference/settings.md and docs/reference/security-settings.md, such as `log.retention.ms: 30d`.
 # Give secret ones as the variable KATOMIC_SET in extraEnv.
 settings: {}
 

@@ -111,7 +111,7 @@ groups:
           summary: "Replicas of {{ $labels.job }} have different committed logs"
           description: >-
             A node that differs from the majority stops and logs why. Keep its directory: it may hold the only copy of
-            acknowledged records. See docs/integrity.md.
+            acknowledged records. See docs/reference/integrity.md.
       - alert: KatomicClockSkew
         expr: abs(katomic_clock_skew_seconds) > 0
         for: 5m

@@ -133,7 +133,7 @@ def main() -> int:
         text = re.sub(r"(?<=The tables are from )[^,]+", time.strftime("%Y-%m-%d"), page.read_text())
         page.write_text(tables.fill_in(text, found))
         plots.draw(results, ROOT / "docs" / "benchmarks")
-        print("bench: rewrote the tables and plots of docs/benchmarks.md")
+        print("bench: rewrote the tables and plots of docs/reference/benchmarks.md")
     print(f"bench: FAIL {'; '.join(problems)}" if problems else "bench: every run gave figures", f"({out})")
     return bool(problems)
 

@@ -1,4 +1,4 @@
-"""Turns the rows of a run into the Markdown tables of docs/benchmarks.md."""
+"""Turns the rows of a run into the Markdown tables of docs/reference/benchmarks.md."""
 
 import re
 import statistics

@@ -1,4 +1,4 @@
-"""Measures reads and writes while each host has limited bandwidth: see "Limited networks" in docs/benchmarks.md."""
+"""Measures reads and writes while each host has limited bandwidth: see "Limited networks" in docs/reference/benchmarks.md."""
 
 import contextlib
 import functools

@@ -76,7 +76,7 @@ fn why_missing(path: &str) -> String {
         return "this is the admin port; send this request to the port of --http-proxy-addr, usually 8082".to_owned();
     }
     let known = MISSING.iter().find(|(starts, _)| starts.split(' ').any(|start| path.starts_with(start)));
-    let why = known.map_or("docs/cli.md lists the routes", |(_, why)| why);
+    let why = known.map_or("docs/reference/cli.md lists the routes", |(_, why)| why);
     format!("not supported by Katomic: {why}")
 }
 
@@ -90,7 +90,7 @@ mod tests {
             assert!(why_missing(path).contains("--http-proxy-addr"), "{path}");
         }
         for path in ["/v1/atomics", "/v1/groups/shipping"] {
-            assert!(why_missing(path).contains("docs/cli.md"), "{path}");
+            assert!(why_missing(path).contains("docs/reference/cli.md"), "{path}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Generates `docs/settings.md` and `docs/setting-names.md` from the tables, and checks that they are current.
+//! Generates `docs/reference/settings.md` and `docs/reference/setting-names.md` from the tables, and checks that they are current.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

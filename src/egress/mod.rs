@@ -8,7 +8,7 @@
 //!
 //! Readers with a backlog fill every queue on the network, and Raft's entries and the responses to commits then wait
 //! behind their records. So large responses go slightly slower than the network, and only fetches ever wait here. See
-//! decision 15 in `docs/decisions/`.
+//! decision 15 in `docs/internals/decisions/`.
 //!
 //! Begin reading at `Egress::adjust`, which runs twenty times a second.
 

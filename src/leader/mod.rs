@@ -22,7 +22,7 @@
 //! Each subject decides in handlers, which borrow only the fields that they need (`handlers`). A handler returns what
 //! other subjects must follow, and `follow` passes that on at once.
 //!
-//! `docs/architecture.md` has the glossary.
+//! `docs/internals/architecture.md` has the glossary.
 //!
 //! Begin reading at `Leader::handle`. `transactions/end_txn.rs` shows how a request becomes an entry.
 

@@ -1,4 +1,4 @@
-//! The link: copies topics and group offsets from another cluster, the *source* (`docs/link.md`).
+//! The link: copies topics and group offsets from another cluster, the *source* (`docs/reference/link.md`).
 //!
 //! It runs on the leader, on threads of its own, and reads the source as a `read_committed` consumer does. One thread
 //! runs the rounds, and one for each of the source's brokers copies records. A new leader goes on from the replicated

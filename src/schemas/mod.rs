@@ -1,4 +1,4 @@
-//! Parses, identifies, prints and compares schemas in Avro, Protobuf and JSON Schema (docs/schema-formats.md).
+//! Parses, identifies, prints and compares schemas in Avro, Protobuf and JSON Schema (docs/reference/schema-formats.md).
 //! It also decodes records by them.
 //!
 //! The module is pure: a schema can name only the references that the caller passes and some built-in files. Every

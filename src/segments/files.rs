@@ -7,7 +7,7 @@
 //!
 //! Large writes bypass the page cache unless a consumer has recently read the partition's files. Consumers that keep up
 //! read from the tail in memory. Caching the files as well would cost page allocation, write-back and reclaim, and
-//! would evict data that is read. See `docs/decisions/0008-large-segment-writes-go-past-the-page-cache.md`.
+//! would evict data that is read. See `docs/internals/decisions/0008-large-segment-writes-go-past-the-page-cache.md`.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;

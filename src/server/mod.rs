@@ -346,7 +346,7 @@ fn open_data_dir(config: &Config) -> Result<DataDir, ServerError> {
         tracing::warn!(
             prefix = config.settings.outbox_fused_prefix,
             "outbox.fused.enabled: records of clients with this prefix are acknowledged before they are in the log; \
-             see docs/fused.md"
+             see docs/reference/fused.md"
         );
     }
     Ok(DataDir { path, _lock: lock })

@@ -1,6 +1,6 @@
 //! The simulator: real nodes, with a simulated network, disks and clocks, and clients, all driven by one seed.
 //!
-//! `docs/decisions/0003-the-simulator-runs-the-real-node.md` explains it. `scripts/sim.sh` runs it.
+//! `docs/internals/decisions/0003-the-simulator-runs-the-real-node.md` explains it. `scripts/sim.sh` runs it.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "starts tasks and sets the nodes' clocks")]
 

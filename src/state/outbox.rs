@@ -1,4 +1,4 @@
-//! Replicated state of the fused outbox (`docs/protocol.md`). A worker is *armed* when the leader may acknowledge its
+//! Replicated state of the fused outbox (`docs/internals/protocol.md`). A worker is *armed* when the leader may acknowledge its
 //! records before they are in the log.
 //!
 //! The arming entry tells a later leader that the worker's acknowledged records may have been lost. Each entry of an

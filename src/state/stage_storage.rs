@@ -5,7 +5,7 @@
 //! state keeps only their headers, keys and lengths. The commit refers to the batches by their location there.
 //!
 //! The limits determine which files a replica has, so all replicas must agree on them, and changing them needs a
-//! feature level. `docs/protocol.md` describes the files.
+//! feature level. `docs/internals/protocol.md` describes the files.
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};

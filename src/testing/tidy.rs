@@ -20,7 +20,7 @@ const LEADER_METHODS_MAX: usize = 70;
 /// Functions that may be longer, at most 2 % of all: (file, function, why).
 const LONG_FUNCTIONS: &[(&str, &str, &str)] = &[];
 
-/// Each module, and the modules that it may import (docs/architecture.md).
+/// Each module, and the modules that it may import (docs/internals/architecture.md).
 const IMPORTS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("config", &["types"]),
@@ -393,7 +393,7 @@ fn vague_matches(texts: &[(String, String)], pattern: &str) -> Vec<String> {
 fn help_texts_have_no_vague_phrases() {
     // Other tests keep these pages equal to the metric help and the setting descriptions in the source.
     let mut pages = texts("docs", "md");
-    pages.retain(|(path, _)| ["docs/metrics.md", "docs/settings.md", "docs/setting-names.md"].contains(&path.as_str()));
+    pages.retain(|(path, _)| ["docs/reference/metrics.md", "docs/reference/settings.md", "docs/reference/setting-names.md"].contains(&path.as_str()));
     let mut problems = vague_matches(&pages, r"(?m)^\|.*");
     // DescribeConfigs returns the strings of the tables, and clap turns doc comments into `--help`.
     problems.extend(vague_matches(&texts("src/types/settings", "rs"), r#"".*""#));
@@ -419,7 +419,7 @@ fn vague_phrases_match_whole_words_across_separators() {
 #[test]
 fn only_the_benchmark_tables_have_dates() {
     let date = regex::Regex::new(r"20[0-9]{2}-[01][0-9]-[0-3][0-9]").unwrap();
-    let is_dated = |path: &str, line: &str| path != "docs/benchmarks.md" && date.is_match(line);
+    let is_dated = |path: &str, line: &str| path != "docs/reference/benchmarks.md" && date.is_match(line);
     assert_none(&lines_where(&texts("docs", "md"), is_dated));
 }
 

@@ -73,7 +73,7 @@ pub enum Refusal {
     #[error("invalid transaction timeout")]
     InvalidTransactionTimeout,
     /// The transaction's staged data is gone, or its commit entry was refused, so the client must abort. The error code
-    /// depends on the client and version, because no single code is abortable for all (`docs/protocol.md`).
+    /// depends on the client and version, because no single code is abortable for all (`docs/internals/protocol.md`).
     #[error("the transaction was lost and must be aborted")]
     TransactionLost,
 

@@ -1,6 +1,6 @@
 //! The format of a log file: a 4 KiB header, then frames, then zeros. All numbers are little-endian.
 //!
-//! `docs/storage.md` describes the format and its crash safety. A test compares that page with this module.
+//! `docs/internals/storage.md` describes the format and its crash safety. A test compares that page with this module.
 //!
 //! Every CRC is CRC-32C. A frame header's CRC is seeded with the file's random salt and the frame's position, so the
 //! old frames of a reused file, and a copy of a frame inside a payload, are invalid. The CRC also covers the previous

@@ -3,7 +3,7 @@
 //! It stores opaque bytes in checksummed frames. The `log` module encodes and decodes the entries. One writer thread
 //! takes all queued operations as a group, writes them, and calls fdatasync once (group commit).
 //!
-//! `docs/storage.md` describes the format, and why a crash loses nothing that was acknowledged.
+//! `docs/internals/storage.md` describes the format, and why a crash loses nothing that was acknowledged.
 //!
 //! Begin reading at `Wal::append`, and then `Writer::run` in `writer.rs`. `recovery.rs` opens the log at a start.
 

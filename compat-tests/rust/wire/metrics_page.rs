@@ -1,4 +1,4 @@
-//! Generates `docs/metrics.md` and checks that it is current. `GOLDEN_UPDATE=1` rewrites the page.
+//! Generates `docs/reference/metrics.md` and checks that it is current. `GOLDEN_UPDATE=1` rewrites the page.
 //!
 //! The page lists what an idle node exports. Some metrics appear only after their first event, such as a compaction, so
 //! the test adds those that the source describes with the macros of the `metrics` crate.
@@ -91,12 +91,12 @@ fn the_metrics_documentation_lists_every_exported_metric() {
     });
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     add_described(&root.join("src"), &mut metrics);
-    let (path, page) = (root.join("docs/metrics.md"), render(&metrics));
+    let (path, page) = (root.join("docs/reference/metrics.md"), render(&metrics));
     if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
         std::fs::write(&path, &page).unwrap();
     }
     let written = std::fs::read_to_string(&path).unwrap();
-    assert!(written == page, "docs/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page");
+    assert!(written == page, "docs/reference/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page");
 }
 
 #[test]

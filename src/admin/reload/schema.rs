@@ -28,7 +28,7 @@ fn property(name: &str, value: &Value) -> Value {
     json!({
         "type": kind, "items": { "type": "string" }, "nullable": true, "needs_restart": false, "is_secret": false,
         "visibility": if is_tunable { "tunable" } else { "user" },
-        "description": setting.map_or("See docs/setting-names.md.", |setting| setting.documentation),
+        "description": setting.map_or("See docs/reference/setting-names.md.", |setting| setting.documentation),
     })
 }
 

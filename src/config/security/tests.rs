@@ -74,7 +74,7 @@ fn production_mode_refuses_acls_with_an_unsecured_admin_or_peer_port() {
 
 #[test]
 fn the_manual_describes_every_security_setting() {
-    let page = include_str!("../../../docs/security-settings.md");
+    let page = include_str!("../../../docs/reference/security-settings.md");
     for name in given::OF_LISTENERS.iter().chain(given::OF_NODE) {
         assert!(page.contains(&format!("`{name}`")), "{name}");
     }

@@ -1,6 +1,6 @@
 //! Broker settings: their fields, defaults and ranges. Names are Kafka's, or start with `katomic.` or `outbox.`.
 //!
-//! The doc comments of the fields are the descriptions in `docs/settings.md` (see `reference.rs`).
+//! The doc comments of the fields are the descriptions in `docs/reference/settings.md` (see `reference.rs`).
 
 pub(crate) mod added;
 mod other_names;
@@ -167,7 +167,7 @@ pub struct Settings {
     pub retention_paused: bool,
     /// The settings of the store, of tiered storage and of the backup.
     pub store: store::StoreSettings,
-    /// The security settings, which `docs/security-settings.md` describes.
+    /// The security settings, which `docs/reference/security-settings.md` describes.
     pub security: super::security::Given,
     /// What was given under names that have no field of their own.
     pub others: other_names::Others,

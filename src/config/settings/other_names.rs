@@ -66,7 +66,7 @@ impl Settings {
             self.others.unfollowed.remove(name);
             // Earlier releases started with any value for these.
             if setting.read(value).is_err() && group::broker_names().any(|known| known == name) {
-                let reason = "the value is not in Kafka's range (docs/settings.md), so the default applies";
+                let reason = "the value is not in Kafka's range (docs/reference/settings.md), so the default applies";
                 self.others.unfollowed.insert(name.to_owned(), Accepted::NoEffect(reason));
                 self.others.defaults.remove(name);
                 return Ok(());

@@ -1,4 +1,4 @@
-//! The fused outbox: commits a worker's records and its source offsets in one entry (`docs/fused.md`).
+//! The fused outbox: commits a worker's records and its source offsets in one entry (`docs/reference/fused.md`).
 //!
 //! A *worker* is a principal with a `client.id` that starts with the configured prefix. Its consumer and its producers
 //! share both. The invariant is that no offset is committed without the records derived from it. A worker can be:

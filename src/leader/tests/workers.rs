@@ -1,4 +1,4 @@
-//! Random interleavings of fused outbox workers that keep the worker's rules (`docs/fused.md`).
+//! Random interleavings of fused outbox workers that keep the worker's rules (`docs/reference/fused.md`).
 //!
 //! Each process has a background thread that joins, sends heartbeats and fetches offsets, and an independent
 //! application that produces and commits. Responses get lost, entries are discarded or time out, leaders change,

@@ -5,7 +5,7 @@
 //! marker.
 //!
 //! A response that needs no entry first confirms leadership with a quorum. Otherwise a deposed leader could mistake the
-//! commit of a newer transaction for a retry, and report success. See `docs/protocol.md`.
+//! commit of a newer transaction for a retry, and report success. See `docs/internals/protocol.md`.
 
 use std::sync::Arc;
 

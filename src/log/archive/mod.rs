@@ -2,7 +2,7 @@
 //!
 //! The leader does all writing and deleting, in a tenure that ends with its term (`tenure.rs`). Every node evicts its
 //! own files. All of it runs on a runtime of its own, and no request waits for it. See
-//! `docs/decisions/0010-the-leader-archives.md`.
+//! `docs/internals/decisions/0010-the-leader-archives.md`.
 
 mod audit;
 pub(crate) mod backup;

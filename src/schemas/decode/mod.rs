@@ -1,4 +1,4 @@
-//! Turns the key or the value of a record into text (docs/schema-formats.md, «Decoded records»).
+//! Turns the key or the value of a record into text (docs/reference/schema-formats.md, «Decoded records»).
 //!
 //! Each format writes JSON while it reads, and builds no tree of values. An ordinary thread's stack is enough.
 

@@ -5,7 +5,7 @@
 //!
 //! The bytes at a position of a segment depend only on the log. So a reference stays valid when its segment is renamed
 //! or is replaced by another replica's copy, and losing the removal of a reference in a crash is harmless. A reference
-//! is removed only when its segment is gone, or when its hole is filled and synced. See `docs/storage.md`.
+//! is removed only when its segment is gone, or when its hole is filled and synced. See `docs/internals/storage.md`.
 
 mod file;
 pub(super) mod offline;

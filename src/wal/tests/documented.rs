@@ -1,9 +1,9 @@
-//! Checks `docs/storage.md` against the constants in `format.rs` and against a dumped file.
+//! Checks `docs/internals/storage.md` against the constants in `format.rs` and against a dumped file.
 
 use super::*;
 use crate::wal::format::*;
 
-const PAGE: &str = include_str!("../../../docs/storage.md");
+const PAGE: &str = include_str!("../../../docs/internals/storage.md");
 
 /// Rows of the tables under a heading: trimmed cells, without the head.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {

@@ -1,6 +1,6 @@
 //! The user's worker on rdkafka: reads up to 128 records, dispatches each, waits for all acknowledgements, commits the source
 //! offsets, synchronously. After anything that failed it goes back to the committed offsets and produces again, remembering
-//! no acknowledgement (see docs/fused.md). `control.rs` is how the harness speaks with it.
+//! no acknowledgement (see docs/reference/fused.md). `control.rs` is how the harness speaks with it.
 
 mod bench;
 mod control;

@@ -1,4 +1,4 @@
-//! Plays the walk-through of `docs/migration.md` and the example of `docs/link.md`, with a mock as the old cluster.
+//! Plays the walk-through of `docs/migration.md` and the example of `docs/reference/link.md`, with a mock as the old cluster.
 
 use std::path::Path;
 
@@ -29,7 +29,7 @@ fn a_reader_blocks_the_promotion_until_it_is_ignored_as_the_manual_says() {
     source.data().group("billing").offsets.insert("orders", 1);
     let node = Broker::start_with(&[&source.setting()]);
     let terminal = Terminal::new(node.addr(), node.admin().unwrap());
-    let page = "docs/link.md";
+    let page = "docs/reference/link.md";
     terminal.must_work("katomic link create --topics orders --groups shipping", Path::new(page));
     for (command, shown) in examples(page) {
         // A dry run that is blocked waits for its whole timeout.

@@ -4,7 +4,7 @@
 //! fetch before `poll` returns the previous records. If that fetch is answered at once, the response sits in the socket
 //! while the application processes and commits. Records that arrive meanwhile wait for another such round, and the
 //! average record takes two and a half rounds. If the fetch is answered together with the commit, it includes those
-//! records, and the average is one and a half rounds. See decision 9 in `docs/decisions/`.
+//! records, and the average is one and a half rounds. See decision 9 in `docs/internals/decisions/`.
 //!
 //! This file matches a client's fetch connection with its commit connection, and `rounds` decides which fetches to
 //! hold. Both affect only latency.

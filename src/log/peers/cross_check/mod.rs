@@ -331,7 +331,7 @@ impl CrossCheck {
             format!(
                 "this node's committed log differs from that of a majority of the voters ({}). Keep its directory: if the \
                  others were restored from copies, it has records that they lack. See \"Replicas that differ\" in \
-                 docs/integrity.md",
+                 docs/reference/integrity.md",
                 different.join("; ")
             )
         })

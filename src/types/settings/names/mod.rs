@@ -1,7 +1,7 @@
 //! What the names of Kafka 3, Kafka 4 and Redpanda mean here, where they are not settings of Katomic itself.
 //!
 //! A name is another name for a setting, or is accepted with a reason, or is refused with a reason. The tables are in
-//! `broker` and `topic`, and `docs/setting-names.md` is generated from them.
+//! `broker` and `topic`, and `docs/reference/setting-names.md` is generated from them.
 
 mod broker;
 mod topic;
@@ -42,7 +42,7 @@ pub(crate) const OFF: &str = "false none disabled";
 
 /// Why a security setting is refused.
 pub(crate) const SECURITY: &str = "Katomic has no such security setting, or takes it only at start, from Redpanda's \
-                                   files or as --set redpanda.NAME (docs/security-settings.md)";
+                                   files or as --set redpanda.NAME (docs/reference/security-settings.md)";
 
 /// Why a name that changes nothing is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
