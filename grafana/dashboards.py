@@ -476,8 +476,8 @@ def transactions():
             graph(
                 "Served like any other client",
                 "ops",
-                "Produce requests of workers that did not get the single entry, by reason. docs/reference/fused.md tells "
-                "what a worker must do to get it.",
+                "Produce requests of workers that did not get the single entry, by reason. docs/reference/fused.md "
+                "tells what a worker must do to get it.",
                 ("{{reason}}", "sum by (reason) (rate(katomic_outbox_fallbacks_total{@}[$__rate_interval]))"),
             ),
             graph(

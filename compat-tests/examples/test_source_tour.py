@@ -11,7 +11,7 @@ from pytest import mark
 
 pytestmark = [mark.stage("manual-examples"), mark.gate]
 
-DOCS = ROOT / "docs"
+DOCS = ROOT / "docs/internals"
 PAGE = (DOCS / "architecture.md").read_text()
 LINK = re.compile(r"\[([^\]]+)\]\(([^)]+)\)")
 BLOCK = re.compile(r"^```\w*\n(.*?)^```", re.MULTILINE | re.DOTALL)

@@ -1,4 +1,7 @@
-"""The harness of all checks that Cargo does not run (docs/internals/testing.md). These names need only the standard library."""
+"""The harness of all checks that Cargo does not run (docs/internals/testing.md).
+
+These names need only the standard library.
+"""
 
 from .case import HOST, Case, addresses
 from .nodes import HTTP, LOCAL, REGISTRY, Cluster, Node, page, request

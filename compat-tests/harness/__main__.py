@@ -1,4 +1,6 @@
-"""Runs the checks of docs/internals/testing.md with pytest; without a flag, the gate. It builds, starts and stops what they need.
+"""Runs the checks of docs/internals/testing.md with pytest; without a flag, the gate.
+
+It builds, starts and stops what they need.
 
 After an interruption or a failure, --extended and --full resume where they stopped, if the tree is unchanged.
 """

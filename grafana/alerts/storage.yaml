@@ -77,7 +77,8 @@ groups:
           summary: "{{ $labels.instance }} cannot repair {{ $value }} damaged segments"
           description: >-
             No reachable replica has an intact copy, and consumers of this node stop at the damaged batches. The node's log names the topic,
-            partition, offset and file, and what each replica answered. Start the nodes that are down. See docs/reference/integrity.md.
+            partition, offset and file, and what each replica answered. Start the nodes that are down.
+            See docs/reference/integrity.md.
       - alert: KatomicSegmentDamageFound
         # The second part catches damage that was found before the first scrape of a process.
         expr: >-

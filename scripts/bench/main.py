@@ -129,10 +129,10 @@ def main() -> int:
     problems = [f"{name}: {problem}" for name, row in results.all().items() for problem in row.problems]
     is_thorough = form.rounds >= Form.rounds and form.first_window >= Form.first_window and not options.quick
     if not problems and set(stages) >= set(DEFAULT) and is_thorough:
-        page = ROOT / "docs" / "benchmarks.md"
+        page = ROOT / "docs/reference/benchmarks.md"
         text = re.sub(r"(?<=The tables are from )[^,]+", time.strftime("%Y-%m-%d"), page.read_text())
         page.write_text(tables.fill_in(text, found))
-        plots.draw(results, ROOT / "docs" / "benchmarks")
+        plots.draw(results, ROOT / "docs/reference/benchmarks")
         print("bench: rewrote the tables and plots of docs/reference/benchmarks.md")
     print(f"bench: FAIL {'; '.join(problems)}" if problems else "bench: every run gave figures", f"({out})")
     return bool(problems)

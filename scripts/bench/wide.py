@@ -1,4 +1,7 @@
-"""Measures reads and writes while each host has limited bandwidth: see "Limited networks" in docs/reference/benchmarks.md."""
+"""Measures reads and writes while each host has limited bandwidth.
+
+See "Limited networks" in docs/reference/benchmarks.md.
+"""
 
 import contextlib
 import functools

@@ -1,4 +1,5 @@
-//! The routes of the link (`docs/reference/link.md`). Any node serves them: it shows its own state, and passes changes on.
+//! The routes of the link (`docs/reference/link.md`). Any node serves them: it shows its own state, and passes changes
+//! on.
 //!
 //! | route | does |
 //! |---|---|

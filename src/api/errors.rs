@@ -1,7 +1,8 @@
 //! Maps the broker's refusals to Kafka error codes, in one exhaustive match.
 //!
 //! The code for a refusal depends on the API, the version and the client. Each code is chosen for how that client
-//! reacts to it, even where another code would describe the cause better. See `docs/internals/protocol.md` for transactions.
+//! reacts to it, even where another code would describe the cause better. See `docs/internals/protocol.md` for
+//! transactions.
 
 use std::cell::Cell;
 

@@ -1,4 +1,5 @@
-//! Generates `docs/reference/settings.md` and `docs/reference/setting-names.md` from the tables, and checks that they are current.
+//! Generates `docs/reference/settings.md` and `docs/reference/setting-names.md` from the tables, and checks that they
+//! are current.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,16 +14,16 @@ use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid, br
 const BROKER_INTRODUCTION: &str = r#"# Settings
 
 A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib reference`.
-The descriptions use the terms of the [glossary](architecture.md#glossary).
+The descriptions use the terms of the [glossary](../internals/architecture.md#glossary).
 
 ## Broker settings
 
 Give a setting as `--set name=value`, in the `--config` file, or in `KATOMIC_SET=name=value,…`.
-[configuration.md](configuration.md) describes the files, the units and changes at run time.
+[configuration.md](../configuration.md) describes the files, the units and changes at run time.
 [setting-names.md](setting-names.md) lists the other names of Kafka and Redpanda, and
 [security-settings.md](security-settings.md) the settings of TLS, SASL and ACLs.
 
-A running node applies the settings marked "reload" when it [reloads its file](operations.md).
+A running node applies the settings marked "reload" when it [reloads its file](../operations.md).
 Those marked "cluster" can be set for all nodes at once while they run. The others need a restart.
 
 | name | default | with `--mode production` | at run time | description |
@@ -42,7 +43,7 @@ Give a setting as `--config name=value` to `katomic topic create` or to Kafka's 
 const GROUP_INTRODUCTION: &str = r#"
 ## Group settings
 
-Give a setting as `name=value` to [`katomic group config`](groups.md#settings-of-one-group).
+Give a setting as `name=value` to [`katomic group config`](../groups.md#settings-of-one-group).
 A name in brackets is the broker setting that supplies the default.
 Broker settings with `min` or `max` in their names limit what a group may choose.
 
@@ -168,13 +169,16 @@ fn the_settings_reference_pages_match_the_source() {
     let names =
         [NAMES_INTRODUCTION, &names_table("Nodes and clusters", BROKER_NAMES), &names_table("Topics", TOPIC_NAMES)];
     for (page, reference) in [("settings.md", reference()), ("setting-names.md", names.concat())] {
-        let path = format!("{}/docs/{page}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/docs/reference/{page}", env!("CARGO_MANIFEST_DIR"));
         assert!(!reference.contains("|  |\n"), "a setting has no description:\n{reference}");
         if std::env::var("GOLDEN_UPDATE").is_ok_and(|value| value == "1") {
             std::fs::write(&path, &reference).expect("it can be written");
         }
         let written = std::fs::read_to_string(path).expect("it is there");
-        assert!(written == reference, "docs/{page} is out of date: GOLDEN_UPDATE=1 cargo test --lib reference");
+        assert!(
+            written == reference,
+            "docs/reference/{page} is out of date: GOLDEN_UPDATE=1 cargo test --lib reference"
+        );
     }
 }
 

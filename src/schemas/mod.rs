@@ -1,5 +1,5 @@
-//! Parses, identifies, prints and compares schemas in Avro, Protobuf and JSON Schema (docs/reference/schema-formats.md).
-//! It also decodes records by them.
+//! Parses, identifies, prints and compares schemas in Avro, Protobuf and JSON Schema
+//! (docs/reference/schema-formats.md). It also decodes records by them.
 //!
 //! The module is pure: a schema can name only the references that the caller passes and some built-in files. Every
 //! input is untrusted, and `limits.rs` bounds its size, depth and work.

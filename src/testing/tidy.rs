@@ -393,7 +393,10 @@ fn vague_matches(texts: &[(String, String)], pattern: &str) -> Vec<String> {
 fn help_texts_have_no_vague_phrases() {
     // Other tests keep these pages equal to the metric help and the setting descriptions in the source.
     let mut pages = texts("docs", "md");
-    pages.retain(|(path, _)| ["docs/reference/metrics.md", "docs/reference/settings.md", "docs/reference/setting-names.md"].contains(&path.as_str()));
+    pages.retain(|(path, _)| {
+        ["docs/reference/metrics.md", "docs/reference/settings.md", "docs/reference/setting-names.md"]
+            .contains(&path.as_str())
+    });
     let mut problems = vague_matches(&pages, r"(?m)^\|.*");
     // DescribeConfigs returns the strings of the tables, and clap turns doc comments into `--help`.
     problems.extend(vague_matches(&texts("src/types/settings", "rs"), r#"".*""#));

@@ -62,15 +62,17 @@ struct Line {
     text: String,
 }
 
-/// The pages for users and operators.
+/// The pages of the manual, without the decisions. They are sorted by file name, each guide before its reference page.
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut docs: Vec<PathBuf> = std::fs::read_dir(root.join("docs"))
-        .expect("they are there")
+    let mut docs: Vec<PathBuf> = ["docs", "docs/reference", "docs/internals"]
+        .iter()
+        .flat_map(|folder| std::fs::read_dir(root.join(folder)).expect("they are there"))
         .map(|entry| entry.expect("it is there").path())
         .filter(|path| path.extension().is_some_and(|kind| kind == "md"))
         .collect();
-    docs.sort();
+    // The sort is stable, so pages of one name keep the order of the folders.
+    docs.sort_by(|one, other| one.file_name().cmp(&other.file_name()));
     let readmes = ["README.md", "docker/README.md", "grafana/README.md", "compat-tests/README.md"];
     readmes.iter().map(|page| root.join(page)).chain(docs).collect()
 }

@@ -17,7 +17,7 @@ const INTRODUCTION: &str = "\
 # Metrics
 
 Each node serves Prometheus metrics on its admin address, at `/metrics` and, with the same content, at
-`/public_metrics`. [grafana/](../grafana/README.md) has dashboards and alert rules.
+`/public_metrics`. [grafana/](../../grafana/README.md) has dashboards and alert rules.
 
 - Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
 - Every group with members has metrics. Of the groups without members, only the 2,000 that committed last have them.
@@ -28,9 +28,9 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 - The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
 - Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
   compute from `vectorized_cluster_partition_high_watermark` and `vectorized_kafka_group_offset`, use
-  `sum by (group) (katomic_group_lag_records)`. [migration.md](migration.md#dashboards-and-alerts) has more.
+  `sum by (group) (katomic_group_lag_records)`. [migration.md](../migration.md#dashboards-and-alerts) has more.
 
-The help texts use the terms of the [glossary](architecture.md#glossary). A test generates this page:
+The help texts use the terms of the [glossary](../internals/architecture.md#glossary). A test generates this page:
 `GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.
 ";
 
@@ -96,7 +96,10 @@ fn the_metrics_documentation_lists_every_exported_metric() {
         std::fs::write(&path, &page).unwrap();
     }
     let written = std::fs::read_to_string(&path).unwrap();
-    assert!(written == page, "docs/reference/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page");
+    assert!(
+        written == page,
+        "docs/reference/metrics.md is out of date: GOLDEN_UPDATE=1 cargo test --test wire metrics_page"
+    );
 }
 
 #[test]

@@ -60,7 +60,11 @@ pub(super) fn as_setting(value: &Value) -> String {
 
 /// Returns the error for a property that cannot be followed. It omits the value, which may be a secret.
 pub(super) fn unsupported(name: &str) -> ConfigError {
-    ConfigError::bad(&format!("redpanda.{name}"), "…", "left out: Katomic cannot follow it (docs/reference/security-settings.md)")
+    ConfigError::bad(
+        &format!("redpanda.{name}"),
+        "…",
+        "left out: Katomic cannot follow it (docs/reference/security-settings.md)",
+    )
 }
 
 fn setting_of(name: &str) -> String {

@@ -1,4 +1,5 @@
-//! This node's standby, and on the leader the queues that feed those of the other voters (`docs/internals/protocol.md`).
+//! This node's standby, and on the leader the queues that feed those of the other voters
+//! (`docs/internals/protocol.md`).
 //!
 //! A node has at most one standby. It is always *whole*: it reflects every message of its term up to some number,
 //! including all that this node has acknowledged. A restarted node has none until a leader sends it a copy.

@@ -192,8 +192,8 @@ impl Worker {
         }
     }
 
-    /// Creates a worker for the fused mode, which its `client.id` requests. It keeps the contract in `docs/reference/fused.md`:
-    /// one synchronous commit at a time, covering all output since the last one.
+    /// Creates a worker for the fused mode, which its `client.id` requests. It keeps the contract in
+    /// `docs/reference/fused.md`: one synchronous commit at a time, covering all output since the last one.
     pub fn fused(group: &str, name: Arc<str>) -> Self {
         Self { writer: Writer::new(true), fused: true, ..Self::new(group, name) }
     }

@@ -1,4 +1,5 @@
-//! The replicated state of the link, which copies topics and group offsets from another cluster (`docs/reference/link.md`).
+//! The replicated state of the link, which copies topics and group offsets from another cluster
+//! (`docs/reference/link.md`).
 //!
 //! That cluster is the *source*, and the read-only copies of its topics are the *mirrors*. Until the link is promoted,
 //! only its own entries change the mirrors and the offsets of the linked groups.

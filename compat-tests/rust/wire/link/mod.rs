@@ -1,4 +1,5 @@
-//! The link (`docs/reference/link.md`), with a mock or with Katomic as its source. `security/link.rs` has a secured source.
+//! The link (`docs/reference/link.md`), with a mock or with Katomic as its source. `security/link.rs` has a secured
+//! source.
 //!
 //! These tests start their own nodes, so they return early if `BOOTSTRAP` is set.
 
