@@ -159,8 +159,8 @@ pub struct Settings {
     /// timeout.
     pub raft_heartbeat_interval_ms: i64,
     /// `katomic.raft.election.timeout.ms`: a follower votes for no other node for this long after it heard the leader,
-    /// and starts an election after 1.5 to 2 times this. At least 800, because the leader's lease relies on that. Nodes
-    /// may differ in it.
+    /// and starts an election after 1.5 to 2 times this, or after just this long if the leader's connection has closed.
+    /// At least 800, because the leader's lease relies on that. Nodes may differ in it.
     pub raft_election_timeout_ms: i64,
     /// `katomic.retention.paused`: while it is true, no records, offsets or producers expire and nothing is compacted.
     /// A restore sets it. It can be set only for the whole cluster.

@@ -189,7 +189,7 @@ pub(super) fn describe_metrics() {
     describe_gauge!(
         "katomic_registry_bytes",
         Unit::Bytes,
-        "Size of those versions, which counts against the registry's limit"
+        "Size of all versions in the schema registry, which counts against its limit"
     );
     describe_gauge!("redpanda_schema_registry_cache_schema_count", "Schema ids in all contexts of the schema registry");
     describe_gauge!(

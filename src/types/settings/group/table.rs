@@ -56,7 +56,11 @@ pub(crate) const GROUP_SETTINGS: &[Setting] = &[
         Any,
         "Where a new queue starts: `earliest`, `latest`, or as in `by_duration:PT1H`.",
     ),
-    bounded(DELIVERIES, "group.share.delivery.count.limit", "How often a record is delivered at most."),
+    bounded(
+        DELIVERIES,
+        "group.share.delivery.count.limit",
+        "How often a record is delivered. A last attempt that may not have run is repeated up to ten times.",
+    ),
     bounded(HEARTBEAT, "group.share.heartbeat.interval.ms", "Heartbeat interval of a share group's members."),
     setting(
         ISOLATION,
