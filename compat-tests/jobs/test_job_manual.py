@@ -1,4 +1,4 @@
-"""Runs the commands of docs/queues.md, and the example worker that it shows."""
+"""Runs the commands of docs/queues.md and its reference, and the example worker that they show."""
 
 import os
 import re
@@ -9,14 +9,14 @@ from harness import HTTP, ROOT, Cluster
 from job_clients import read
 from pytest import mark
 
-PAGE = (ROOT / "docs/queues.md").read_text()
+PAGES = (ROOT / "docs/queues.md").read_text() + (ROOT / "docs/reference/queues.md").read_text()
 
 
 @mark.stage("jobs-manual")
 @mark.extended
 def test_two_workers_store_each_output_once_through_a_crash_and_a_new_epoch(case):
     cluster = Cluster(case, 3, [HTTP]).start()
-    for command in re.findall(r"^\$ katomic ((?:topic create|group config) .*)$", PAGE, re.MULTILINE):
+    for command in re.findall(r"^\$ katomic ((?:topic create|group config) .*)$", PAGES, re.MULTILINE):
         cluster.cli(*shlex.split(command))
     leader, worker = cluster.leader(), [sys.executable, ROOT / "docs/examples/python/queue_worker.py"]
     variables = os.environ | {"KATOMIC_BOOTSTRAP": cluster.bootstrap, "WORKER_HTTP": cluster.follower().http}

@@ -26,7 +26,7 @@ CONSUMERS = {
     "franz-go": ["classic", "assign"],
 }
 RECORDS_PER_STEP = 12
-# What an application may notice. docs/migration.md has the same.
+# What an application may notice. docs/reference/migration.md has the same.
 AFTER_RESTORE = {"librdkafka transactional failed", "franz-go classic failed", "franz-go assign failed"}
 AFTER_MOVE = {
     *(f"{client} transactional failed" for client in CONSUMERS),

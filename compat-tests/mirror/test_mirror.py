@@ -1,4 +1,4 @@
-"""Follows the steps of docs/migration.md with MirrorMaker 2, from Apache Kafka to Katomic, and checks the result."""
+"""Follows docs/reference/migration.md with MirrorMaker 2, from Apache Kafka to Katomic, and checks the result."""
 
 import contextlib
 import re
@@ -115,7 +115,8 @@ def has_records(katomic: str, count: int) -> bool:
 
 def mirror_maker_command(kafka: str, katomic: str, exactly_once: bool) -> list[str]:
     """Writes the manual's properties file, in which only the two addresses are replaced."""
-    recipe, transactions = re.findall(r"```properties\n(.*?)```", (ROOT / "docs/migration.md").read_text(), re.DOTALL)
+    page = (ROOT / "docs/reference/migration.md").read_text()
+    recipe, transactions = re.findall(r"```properties\n(.*?)```", page, re.DOTALL)
     for shown, actual in (("kafka:9092", kafka), ("katomic:9092", katomic)):
         assert recipe.count(shown) == 1, f"the manual's file does not name {shown} once"
         recipe = recipe.replace(shown, actual)

@@ -125,7 +125,7 @@ LETTERS: Table = {
 
 TABLES = [HEARTBEATS, SESSIONS, ACKNOWLEDGEMENTS, LOCKS, LIMITS, ADMINISTRATION, LETTERS]
 
-# The rule of docs/queues.md, Katomic's result, and Kafka's.
+# The rule of docs/reference/queues.md, Katomic's result, and Kafka's.
 DIFFERENCES: dict[str, tuple[str, object, object]] = {
     "a heartbeat for an unknown group": ("Errors", "UNKNOWN_MEMBER_ID", "GROUP_ID_NOT_FOUND"),
     "offsets without a group id": ("Errors", "INVALID_GROUP_ID", "UNKNOWN"),

@@ -1,4 +1,4 @@
-"""Sends the same requests to Katomic and Apache Kafka. Results are equal, or differ by a rule of docs/queues.md."""
+"""Sends the same requests to Katomic and Apache Kafka. Results are equal, or differ by a documented rule."""
 
 import re
 from collections import Counter
@@ -42,8 +42,7 @@ def test_kafka_answers_the_same_or_differs_by_a_documented_rule(case, size):
             print(*play.history, f"again: --size first={seed} --size seeds=1", sep="\n")
             raise
     print(dict(counts))
-    stated = re.findall(
-        r"- \*\*(.+?)\.\*\*", (ROOT / "docs/queues.md").read_text().split("## Differences from Kafka")[1]
-    )
+    section = (ROOT / "docs/reference/queues.md").read_text().split("## Differences from Kafka")[1]
+    stated = re.findall(r"- \*\*(.+?)\.\*\*", section)
     assert counts.keys() - set(stated) == {"equal", "equal fetches", "equal letters"}
     assert differences == {what: row[1:] for what, row in DIFFERENCES.items()}
