@@ -1,5 +1,8 @@
 //! Grants: which transactional ids may have records acknowledged from a leader's memory.
 //!
+//! A new leader must not commit the remainder of a transaction whose start it lacks. So the log records which ids may
+//! have a transaction in memory. The commit that makes a producer busy carries its grant, so that costs no entry.
+//!
 //! Under `katomic.txn.staging=auto` a TV2 transaction stays in memory only if its id holds a grant of the current term.
 //! A later leader therefore knows that an id without a grant has lost nothing, and that an id with a grant inherited
 //! from an earlier term may have. A TV1 transaction has a begin marker that says the same, or else its id is
@@ -8,6 +11,9 @@
 //! The next leader settles an inherited grant from the standbys ([`super::recovery`]). Otherwise it is removed only by
 //! the end of the transaction, by an InitProducerId that bumps the epoch, or with its id. Removing it in any other way
 //! would let the rest of a lost transaction commit.
+//!
+//! If a new leader finds a grant or a marker from an earlier term and cannot recover the stage, it aborts the id's
+//! transaction. For a restartable id it fences the epoch.
 
 use super::At;
 use super::transactions::Transactions;

@@ -1,5 +1,5 @@
-//! Replicated state of the fused outbox (`docs/internals/protocol.md`). A worker is *armed* when the leader may
-//! acknowledge its records before they are in the log.
+//! Replicated state of the fused outbox (`leader/outbox`). A worker is *armed* when the leader may acknowledge its
+//! records before they are in the log.
 //!
 //! The arming entry tells a later leader that the worker's acknowledged records may have been lost. Each entry of an
 //! armed worker names the arming entry and the number of entries since, and is applied only if both match. After one

@@ -93,7 +93,7 @@ pub fn judge(last: Option<&PartitionProducer>, batch: &RecordBatch) -> Verdict {
 }
 
 /// Works like [`judge`], but also accepts a batch that starts right after `gap`, if the written sequences end right
-/// before it. A gap is a range that the outbox acknowledged and then dropped (`docs/internals/protocol.md`).
+/// before it. A gap is a range that the outbox acknowledged and then dropped (`leader/outbox`).
 pub fn judge_behind(last: Option<&PartitionProducer>, gap: Option<&Gap>, batch: &RecordBatch) -> Verdict {
     let passes = |gap: &&Gap| {
         batch.producer() == Some(gap.producer)

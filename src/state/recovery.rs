@@ -1,4 +1,4 @@
-//! Lets a new leader take over the transactions that its predecessor kept in memory (`docs/internals/protocol.md`).
+//! Lets a new leader take over the transactions that its predecessor kept in memory.
 //!
 //! A leader may keep a standby only after its `TxnRecovered` entry, and a later leader that finds grants or begin
 //! markers of that term collects the standby before it writes its own. So the term of the last such entry is the only

@@ -26,9 +26,8 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 - Katomic exports the series that Redpanda's published alert rules need. Name the scrape job `redpanda`. The rule for the HTTP
   proxy's 3xx responses cannot fire, because the proxy never redirects.
 - The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
-- Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing. For the lag that dashboards
-  compute from `vectorized_cluster_partition_high_watermark` and `vectorized_kafka_group_offset`, use
-  `sum by (group) (katomic_group_lag_records)`. [migration.md](../migration.md#dashboards-and-alerts) has more.
+- Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing.
+  [migration.md](../migration.md#dashboards-and-alerts) has their replacements.
 
 The help texts use the terms of the [glossary](../internals/architecture.md#glossary). A test generates this page:
 `GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.

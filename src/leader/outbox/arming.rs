@@ -5,6 +5,13 @@
 //!
 //! The OffsetFetch that triggers the arming is answered only when that entry is applied. A worker produces nothing
 //! before it has its offsets, so the next leader knows every worker that may have been acknowledged from memory.
+//!
+//! A worker is tainted when acknowledged records may be gone:
+//!
+//! - The leader changed, an entry failed, or the member left in mid-batch.
+//! - With records staged, the worker lost a partition or had a commit refused.
+//! - It fetched its offsets in mid-batch, which suggests a rewind. After two such batches in a row, or on another
+//!   connection, the leader takes the fetch for monitoring and flushes instead.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

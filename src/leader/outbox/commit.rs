@@ -1,6 +1,19 @@
 //! Handles a worker's OffsetCommit and the results of its entries.
 //!
 //! The offsets and the stage are proposed as one entry. A tainted worker gets UNKNOWN_MEMBER_ID instead.
+//!
+//! The leader drops a tainted worker's staged records, and expels the member. REBALANCE_IN_PROGRESS would not do,
+//! because cooperative clients keep their positions after it. A leader with fused mode off still sends the error, but
+//! drops no records.
+//!
+//! A member may commit again once it has rejoined and fetched its offsets. Its first commit must use the connection
+//! that carried the error, unless the member joined on that connection. Otherwise a retry after a lost error would look
+//! like a new commit.
+//!
+//! A worker that exits on the error, or reconnects for each generation, never commits on that connection. So the second
+//! time that a rejoined member gets the error, the leader flushes its records instead of dropping them. If the worker
+//! produces again, it has abandoned the old commit, and the next member from its address may commit on any connection.
+//! Such a worker gets at most four errors, and the third and fourth each duplicate a batch.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! Proposes the entries of an arming, and flushes the stages that wait too long for their commit.
+//!
+//! A flush happens before any write that is not fused, or at the first heartbeat after `outbox.fused.flush.ms`. A dead
+//! worker sends no heartbeat, so its records are dropped. Offsets never commit after a failed flush.
 
 use std::sync::Arc;
 

@@ -2,6 +2,9 @@
 //!
 //! A batch is staged and acknowledged, acknowledged and dropped, or served like any other client's. A stage is flushed
 //! when it exceeds a size limit.
+//!
+//! A tainted worker's records are dropped for at most two minutes, or its session timeout if that is longer. The next
+//! entry records the dropped sequences, so that an idempotent producer can continue.
 
 use super::arming::OutboxHandler;
 use super::producers::Sender;

@@ -3,6 +3,9 @@
 //! TCP can deliver such a request seconds later, on a connection that the client has closed. By then the worker has
 //! rewound and produced the records again, so staging the request would store them twice. The leader closes an outdated
 //! connection without executing its request. A producer that still wants the request sends it again.
+//!
+//! If a new producer appears in the first batch after a rewind, the leader closes all older connections, and flushes. A
+//! new epoch in that batch taints the worker if records are staged.
 
 use std::collections::BTreeMap;
 

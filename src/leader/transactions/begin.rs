@@ -2,6 +2,8 @@
 //!
 //! The acknowledgement of every write waits until the marker is applied. TV1 transactions share an epoch, so only the
 //! marker lets a new leader distinguish the EndTxn of a lost transaction from a retry of the previous EndTxn.
+//!
+//! The commit names its marker and removes it, so a transaction cannot commit twice.
 
 use std::sync::Arc;
 

@@ -5,6 +5,9 @@
 //! `memory` staging has no grants. There the leader finally proposes a list of the transactions that it could not
 //! move, and stages nothing more in its term. The next leader treats only the listed ones as lost
 //! (`state/handover.rs`).
+//!
+//! Without that list, the log does not show which TV2 transactions such a leader held. Every TV2 id then counts as lost
+//! until its next EndTxn or InitProducerId. Leaders with `auto` or `replicated` declare that in the log to avoid this.
 
 use std::sync::Arc;
 

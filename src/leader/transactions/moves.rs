@@ -4,6 +4,8 @@
 //! before a commit whose duplicates take long to cut, and before a planned stop. Under `auto` it also happens when the
 //! client falls silent, the transaction stays open for long, or the standby is full or incomplete. The stage's content
 //! becomes its first steps ([`super::replicated`]), and later acknowledgements wait until those are applied.
+//!
+//! A move removes the begin marker or the grant only with its last step.
 
 use std::sync::Arc;
 

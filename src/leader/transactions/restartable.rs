@@ -2,15 +2,16 @@
 //!
 //! A commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
 //! from the commit of a lost transaction. So a TV1 grant of an earlier term fences its epoch, and the application
-//! makes a new producer. The grant alone decides that, whatever the new leader's settings are. A leader that recovers
-//! the standby settles the grant, and so fences no producer.
+//! makes a new producer, which sends InitProducerId without a producer id. The grant alone decides that, whatever the
+//! new leader's settings are. A leader that recovers the standby settles the grant, and so fences no producer.
 //!
 //! Only the committed offsets tell a fenced application whether its last commit succeeded. So an id that the operator
 //! has not listed is restartable only after a commit with offsets.
 //!
-//! librdkafka 2 adds nothing to a transaction once it has sent the commit. Such a request therefore shows a later
-//! transaction, which gets the abortable error. That is not logged, because the grant must stay: without it, the next
-//! leader could commit the rest of the transaction.
+//! librdkafka 2 adds nothing to a transaction once it has sent the commit. An Add request, a TxnOffsetCommit or a new
+//! batch therefore shows a later transaction, and lifts the fence. That transaction is aborted in the leader's memory,
+//! and gets the abortable error. The abort is not logged, because the grant must stay until the client's EndTxn or a
+//! new epoch: without it, the next leader could commit the rest of the transaction.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! This node's standby, and on the leader the queues that feed those of the other voters
-//! (`docs/internals/protocol.md`).
+//! This node's standby, and on the leader the queues that feed those of the other voters.
 //!
 //! A node has at most one standby. It is always *whole*: it reflects every message of its term up to some number,
-//! including all that this node has acknowledged. A restarted node has none until a leader sends it a copy.
+//! including all that this node has acknowledged. A connection begins with a copy of the leader's standby, but a node
+//! keeps its own if that has later messages. A restarted node has none until a leader sends it a copy.
 //!
 //! Answering a later leader *seals* the standby, under the lock that every change takes. So no message of that term is
 //! acknowledged unless the answer had it. The seal does not outlast the process. That is why a node answers only when

@@ -6,24 +6,39 @@
 //! | from format 6 on: feature level, grants, details of the stages and group members in postcard
 //! | from format 7 on: users, ACLs and quotas in postcard
 //! | from format 8 on: the catalogue of the object store in postcard
-//! | from format 9 on: the tiered offsets in postcard
+//! | from format 9 on: the tiered offsets, and whether all tenures are recorded, in postcard
 //! | from format 10 on: the receipts of atomic writes in postcard
-//! | from format 11 on: the open partitions of send-order transactions, and the runs of markers, in postcard
-//! | from format 12 on: the link in postcard
-//! | from format 13 on: the details of the link, the promoted topics, the arrivals, the public topic ids and the share
-//!   groups in postcard
-//! | from format 14 on: the topics that share groups await, since when groups are empty, and the record offsets and
-//!   tombstones of `__consumer_offsets`, in postcard
+//! | from format 11 on: the open partitions of send-order transactions, and the runs of markers (where each
+//!   partition's last committed record ends), in postcard
+//! | from format 12 on: the link in postcard: its patterns, its mirrors with their last copied batches, and its last
+//!   report
+//! | from format 13 on, in postcard: the link's options, its last review, what it has set, the source's leader epochs,
+//!   the partitions whose keys are in doubt, and when topics were promoted; then the arrivals and the public topic
+//!   ids: the term that the link needs, the last copied batches of producers, and the ids that clients see of copied
+//!   topics; then each group's settings, epoch, totals and queues: a start offset, and ranges of settled
+//!   records, failures and owed letters
+//! | from format 14 on, in postcard: the topics that share groups await, the time of the rise or of a restore, when
+//!   each group became empty, the time and patterns of the last 16 promoted links, the ranges of rows that are still
+//!   to be removed, and the record offsets and tombstones of `__consumer_offsets`
 //! | format 15 only: the term of the last `TxnRecovered`, and the name of each transactional id's stage, in postcard
 //! | for the batches of all open chunks (by stage id), then of all replicated stages (by transactional id):
 //!   their keys in postcard | their records, or only their headers where the stage is on disk
 //! ```
 //!
-//! Formats 9 to 12 are written from feature level 2 on, 13 from level 3, 14 from level 4 and 15 from level 5, each if
-//! it has something to add.
-//! Format 8 is written once an object store has been used, else format 7 once there has been a user, an ACL or a quota,
-//! and otherwise format 6 from feature level 1 on. At level 0 the state stays readable for builds without feature
-//! levels: format 5 if logged transactions are in use, otherwise format 4.
+//! Format 2 is only read. At feature level 0 the state stays readable for builds without feature levels: format 4 if no
+//! transaction has ever been logged, otherwise format 5. The later formats are written:
+//!
+//! - 6: from level 1 on;
+//! - 7: once there has been a user, an ACL or a quota;
+//! - 8: once an object store has been used;
+//! - 9: the same from level 2 on;
+//! - 10: from level 2 on, while there are receipts of atomic writes;
+//! - 11: from level 2 on, once an existing topic has had a transaction in send order, or a copied marker;
+//! - 12: from level 2 on, while there is a link;
+//! - 13: from level 3 on, with a link, a copied topic, a share group or a setting of a group;
+//! - 14: from level 4 on, while a share group awaits a topic that does not exist yet, once there has been a group or an
+//!   offset, after a promotion or a restore, or during a large deletion of archived segments;
+//! - 15: from level 5 on, after the first entry `TxnRecovered`, which has no fields.
 //!
 //! The checksum is verified before anything is decoded. Decoding also stays within the size of the input, in case a
 //! faulty build wrote it. As in an entry, keys and record bytes follow the metadata, which holds their lengths

@@ -1,5 +1,4 @@
-//! Sequence gaps left by batches that were acknowledged to an outbox worker and then dropped
-//! (`docs/internals/protocol.md`).
+//! Sequence gaps left by batches that were acknowledged to an outbox worker and then dropped (`leader/outbox`).
 //!
 //! The idempotent producer continues after the gap. The next entry with a batch of that producer and partition carries
 //! the gap, so that apply remains a pure function of the log. Until then a gap exists only in memory. A new leader

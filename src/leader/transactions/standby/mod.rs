@@ -1,10 +1,12 @@
 //! Copies the in-memory stages to the *standby* of every voter, so that the next leader can take them over.
 //!
-//! The leader numbers the changes of its stages, and the sequencer streams them to the voters (`log/standby`). A write
-//! is acknowledged once a majority holds its message. That takes one round trip, but no sync and no entry.
+//! The leader numbers the changes of its stages, and the sequencer streams them to the voters (`log/standby`). Only
+//! these messages change a standby: each adds to a stage, or drops it. A write is acknowledged once a majority holds
+//! its message. That takes one round trip, but no sync and no entry.
 //!
 //! A stage leaves the standby only when the leader has applied the entry that ends it or finishes its move to the log,
-//! because an entry in flight may still be lost. An abort by the broker is such a move.
+//! because an entry in flight may still be lost. An abort by the broker is such a move, or the next leader could commit
+//! the stage.
 //!
 //! `protection` decides whether memory may be used, and `recovery` takes over what an earlier leader has left.
 

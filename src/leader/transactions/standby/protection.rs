@@ -1,7 +1,14 @@
 //! Lets `auto` keep transactions in memory only while a crash of the leader would abort none of them.
 //!
-//! That needs a standby which survives one more failure. Without it the leader logs every transaction, revokes its
-//! grants and gives none. The exception is a single node in development mode, which always uses memory.
+//! That needs a standby which survives one more failure: more than a majority must hold it. Without it the leader logs
+//! every transaction, revokes its grants and gives none. It does the same before the voters change, because a majority
+//! of the new ones might lack a write. The exception is a single node in development mode, which always uses memory.
+//!
+//! A follower stops counting after a silent second. It ends its stream if its disk has hung for a second, because it
+//! could not answer a collection.
+//!
+//! A follower that stops first leaves the standby. It replicates until the leader has logged its transactions, or has
+//! enough other holders, for at most `katomic.transfer.drain.ms`.
 
 use super::Stream;
 use crate::leader::EventContext;

@@ -1,7 +1,21 @@
 //! Takes over the transactions of an earlier term's standby (`state/recovery.rs`).
 //!
-//! The new leader serves at once, and moves each recovered stage to the log like one of its own. The voters keep the
-//! old standby until the last move is done, so a further leader can repeat those that are not.
+//! A new leader collects its predecessor's standby before it serves, whatever its own staging. Otherwise an OffsetFetch
+//! could miss a staged offset.
+//!
+//! 1. It collects the standbys of a majority of all voters, and takes the one with the latest messages. `log/standby`
+//!    says when a voter answers.
+//! 2. It finds the stages that are still open. A stage carries the log index of its id's last EndTxn or new epoch, so a
+//!    stage with an older index has ended. An id without a stage had no acknowledged write: its grant is revoked, or
+//!    its marker becomes an empty transaction.
+//! 3. It serves, and moves each recovered stage to the log like one of its own. If its disk or those of a majority lack
+//!    the space, it aborts the stages that have records. Their steps would block every later entry.
+//! 4. It writes `TxnRecovered` when the log has every stage. The voters then free the standby.
+//!
+//! If too few voters have the standby, or after 2 s without progress, the leader writes `TxnRecovered` before it
+//! serves. The transactions are then lost for good, even if a voter returns with them.
+//!
+//! A new term drops the steps of an unfinished move, and repeats it from the standby. Finished moves stay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
