@@ -149,11 +149,11 @@ class WithNames(Katomic):
 
 
 class BehindHaproxy(Katomic):
-    """It has the settings and the HAProxy of docs/failover.md."""
+    """It has the settings and the HAProxy of docs/reference/failover.md."""
 
     def prepare(self) -> None:
         self.balancer = self.network.host()
-        page = (ROOT / "docs/failover.md").read_text().replace("balancer.example.com", self.balancer.address)
+        page = (ROOT / "docs/reference/failover.md").read_text().replace("balancer.example.com", self.balancer.address)
         command, config = (page.partition(f"```{kind}\n")[2].partition("```")[0] for kind in ("sh", "haproxy"))
         for node in self.cluster.nodes:
             host = self.network.host_of(node).address

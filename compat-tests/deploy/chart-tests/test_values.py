@@ -148,7 +148,7 @@ def test_values_take_effect(api, binary, values):
 
 @mark.parametrize("version", HELMS)
 def test_the_manuals_values_for_azure_reach_the_nodes_and_the_restore(api, binary, version):
-    file = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/kubernetes.md").read_text(), re.S)[1]
+    file = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/reference/kubernetes.md").read_text(), re.S)[0]
     server = f"{CLOUD}_api_endpoint={HOST}/a,{CLOUD}_api_endpoint_port=1,{CLOUD}_disable_tls=true,{CLOUD}_region=b"
     objects = admitted(api, template(f"{server},restore.enabled=true", file, version=version))
     found = in_effect(check(api, binary, objects))

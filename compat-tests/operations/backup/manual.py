@@ -1,4 +1,7 @@
-"""Runs the buckets' commands of docs/backup.md. compat-tests/rust/wire/docs/store.rs runs those with a folder."""
+"""Runs the buckets' commands of docs/reference/backup.md.
+
+compat-tests/rust/wire/docs/store.rs runs the guide's commands, with a folder.
+"""
 
 import re
 import shlex
@@ -8,7 +11,7 @@ from commands import verified_batches
 from harness import Case, Failure, Node, run, until
 from harness.store import Store
 
-PAGE = Path(__file__).parents[3] / "docs/backup.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/backup.md"
 
 
 def commands(store: Store, heading: str) -> list[list[str]]:

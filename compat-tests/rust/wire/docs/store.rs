@@ -1,6 +1,6 @@
 //! Runs the commands of `backup.md` and `tiered-storage.md`, with a folder as the store.
 //!
-//! `scripts/test.sh --only backup` runs the section of `backup.md` that needs an S3 server.
+//! `scripts/test.sh --only backup` runs the section of `reference/backup.md` that needs an S3 server.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,9 +8,9 @@ use super::{Line, Terminal, all_commands, end, needs_a_missing_program};
 use crate::harness::http::{has_status, page_of};
 use crate::harness::{http, is_foreign, port, until};
 
-/// The sections of `backup.md` that have commands.
+/// The sections of `backup.md` and of its reference page that have commands.
 const BACKUP: [&str; 6] =
-    ["Turn it on", "The store", "List and verify", "Restore", "After a restore", "Bring back a deleted topic"];
+    ["Turn it on", "Buckets", "List and verify", "Restore", "After a restore", "Bring back a deleted topic"];
 const TIERED: &str = "Tier a topic";
 
 /// Returns whether a command belongs to these tests.
