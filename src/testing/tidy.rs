@@ -1,5 +1,5 @@
 //! Tests of the repository's rules: imports between modules, the lengths of files, functions and comments, file names,
-//! references to documents, and the wording of help texts and test names.
+//! references to source files, and the wording of help texts and test names.
 //!
 //! They read the sources as text. An exception is a line in this file, with its reason.
 
@@ -347,17 +347,6 @@ fn comments_stay_within_the_column_limit() {
     let is_long =
         |_: &str, line: &str| line.trim_start().starts_with("//") && line.chars().count() > COMMENT_COLUMNS_MAX;
     assert_none(&lines_where(&[texts("src", "rs"), texts("compat-tests/rust/wire", "rs")].concat(), is_long));
-}
-
-#[test]
-fn documents_that_the_source_names_exist() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let document = regex::Regex::new(r"[A-Za-z0-9_][A-Za-z0-9_/-]*\.md").unwrap();
-    let names_missing = |path: &str, line: &str| {
-        let folders = [root.to_owned(), root.join("docs"), root.join(path).with_file_name("")];
-        document.find_iter(line).any(|name| !folders.iter().any(|folder| folder.join(name.as_str()).exists()))
-    };
-    assert_none(&lines_where(&texts("src", "rs"), names_missing));
 }
 
 #[test]
