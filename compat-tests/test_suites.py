@@ -24,9 +24,31 @@ STAGING, STRACE = "-- --set katomic.txn.staging", [mark.full, mark.needs("strace
 MINUTES_5 = {"marks": FULL, "seconds": (300, 10)}
 AFFECT_READERS = "kill-follower,cut-follower,pause-follower,freeze-disk-follower,transfer,kill-leader,cut-leader"
 FAULTS = [
-    stage("faults", f"{STANDARD} --bulk", marks=EXTENDED, seconds=(90, 10)),
-    stage("faults-commit", f"{STANDARD} --order commit", marks=[*EXTENDED, mark.profile("release")], seconds=(60, 10)),
-    stage("faults-moved", f"{STANDARD} --moved", marks=EXTENDED, seconds=(60, 10), faults=AFFECT_READERS),
+    stage(
+        "faults",
+        f"{STANDARD} --bulk",
+        marks=EXTENDED,
+        seconds=(90, 10),
+        shows="Three nodes lose and duplicate no acknowledged write, and show no partial transaction, under kills, "
+        "pauses, network partitions, power loss, slow disks, clock jumps and node replacement. A fault of one "
+        "node that comes alone aborts no transaction.",
+    ),
+    stage(
+        "faults-commit",
+        f"{STANDARD} --order commit",
+        marks=[*EXTENDED, mark.profile("release")],
+        seconds=(60, 10),
+        shows="The same as faults, in commit order.",
+    ),
+    stage(
+        "faults-moved",
+        f"{STANDARD} --moved",
+        marks=EXTENDED,
+        seconds=(60, 10),
+        faults=AFFECT_READERS,
+        shows="The same as faults, while the leader moves readers to followers: none repeats, skips or resets an "
+        "offset.",
+    ),
     *(stage(f"faults-seed-{seed}", f"{PACED} --seed {seed}", marks=FULL, seconds=(720, 5)) for seed in range(1, 6)),
     stage("faults-five-nodes", f"{PACED} --seed 7 --nodes 5", **MINUTES_5),
     stage("faults-replicated", f"{PACED} --seed 6 {STAGING}=replicated", **MINUTES_5),
@@ -41,7 +63,13 @@ FAULTS = [
     ),
 ]
 CRASHES = [
-    stage("crashes", SEED, marks=EXTENDED, seconds=(60, 10)),
+    stage(
+        "crashes",
+        SEED,
+        marks=EXTENDED,
+        seconds=(60, 10),
+        shows="After kill -9 under load, no acknowledged write is lost or duplicated, and no transaction is partial.",
+    ),
     stage("crashes-long", 7, marks=FULL, seconds=(600, 10)),
 ]
 OUTBOX = [

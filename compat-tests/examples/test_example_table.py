@@ -16,7 +16,15 @@ from harness.network import Network
 from postgres import ROLE, Server
 from pytest import mark, raises
 
-pytestmark = [mark.stage("outbox-table"), mark.extended, mark.needs("postgresql")]
+pytestmark = [
+    mark.stage(
+        "outbox-table",
+        shows="The polling script sends each row of a PostgreSQL table once, through late commits and kills of the "
+        "relay, the leader and the database.",
+    ),
+    mark.extended,
+    mark.needs("postgresql"),
+]
 
 RELAY = EXAMPLES / "python/table_relay.py"
 PARTITIONS = 2

@@ -11,6 +11,7 @@ import io
 import os
 import shutil
 import sys
+import textwrap
 import time
 import zlib
 from pathlib import Path
@@ -29,7 +30,7 @@ WHICH = FLAGS.add_mutually_exclusive_group()
 WHICH.add_argument("--extended", action="store_true", help="the other standard checks, on optimised builds")
 WHICH.add_argument("--full", action="store_true", help="both, and the long checks, for many hours")
 WHICH.add_argument("--only", nargs="+", metavar="STAGE", help="these stages; KATOMIC_BIN may name the binary")
-WHICH.add_argument("--list", action="store_true", help="print the tier, name and sizes of every stage")
+WHICH.add_argument("--list", action="store_true", help="print the tier, name, sizes and description of every stage")
 FLAGS.add_argument("--short", action="store_true", help="every stage at its smallest size")
 FLAGS.add_argument("--size", action="append", default=[], metavar="NAME=VALUE", help="change a size that --list shows")
 FLAGS.add_argument("-k", default="", metavar="WORDS", help="only the tests with these words in their names")
@@ -97,6 +98,8 @@ def main() -> int:
         for stage in chosen:
             sizes = {f"{name}={value!r}": 0 for item in stage.items for name, value in sizes_of(item).items()}
             print(f"{stage.tier:9} {stage.name:24}", *sizes)
+            for line in textwrap.wrap(stage.shows(), 100):
+                print(" " * 13, line)
         return 0
     stages.records.mkdir(parents=True, exist_ok=True)
     stages.resume()

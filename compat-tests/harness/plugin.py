@@ -56,9 +56,10 @@ def environment() -> Iterator[None]:
 
 
 def sizes_of(item: pytest.Item) -> dict[str, Any]:
-    """Returns the keywords of the marker `stage`. A pair has the usual value, and the one for --short."""
+    """Returns the sizes in the marker `stage`. A pair has the usual value, and the one for --short."""
     given, short = next(item.iter_markers("stage")).kwargs, item.config.option.short
     sizes = {name: value[short] if isinstance(value, tuple) else value for name, value in given.items()}
+    sizes.pop("shows", None)
     changes = (change.partition("=") for change in item.config.option.size)
     return sizes | {name: type(sizes[name])(text) for name, _, text in changes if name in sizes}
 

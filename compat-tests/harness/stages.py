@@ -23,6 +23,10 @@ class Stage:
     def marks(self, name: str) -> list[pytest.Mark]:
         return [mark for item in self.items for mark in item.iter_markers(name)]
 
+    def shows(self) -> str:
+        """Returns the description, which one of the stage's tests may give."""
+        return next((mark.kwargs["shows"] for mark in self.marks("stage") if "shows" in mark.kwargs), "")
+
     def missing(self) -> list[str]:
         names = {"cargo", "curl", *(name for mark in self.marks("needs") for name in mark.args)}
         return sorted(filter(None, map(lacks, names)))

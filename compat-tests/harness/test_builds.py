@@ -11,7 +11,12 @@ pytestmark = mark.build
 EXTENDED, FULL = [mark.extended], [mark.full, mark.needs("ip")]
 LINES = [
     stage("rustdoc", "scripts/check.sh doc", marks=EXTENDED),
-    stage("public-api", "scripts/public_api.sh", marks=EXTENDED),
+    stage(
+        "public-api",
+        "scripts/public_api.sh",
+        marks=EXTENDED,
+        shows="The library keeps the last release's public interface.",
+    ),
     stage("floor", "scripts/lint.sh --floor", marks=[*EXTENDED, mark.needs("java", "make")]),
     stage("test-build", "cargo test --locked --lib --test wire --no-run", marks=EXTENDED),
     stage(
@@ -23,7 +28,13 @@ LINES = [
 # The release profile optimises the whole program again for a static link, which takes minutes.
 PROFILES = "release", "fast"
 STATIC = [
-    stage("archives", f"scripts/release.sh {platform.machine()}", marks=FULL, profile=PROFILES),
+    stage(
+        "archives",
+        f"scripts/release.sh {platform.machine()}",
+        marks=FULL,
+        profile=PROFILES,
+        shows="Katomic runs the README's example from the archives.",
+    ),
     stage("archives-arm64", "scripts/release.sh", marks=[*FULL, mark.needs("arm64")], profile=PROFILES),
 ]
 
@@ -64,7 +75,11 @@ def test_the_clients_that_stages_share_install():
     assert (tools.rust(COMPAT / "outbox/rust") / "outbox-worker").exists()
 
 
-@mark.stage("installs", profile=("release", "dev"))
+@mark.stage(
+    "installs",
+    profile=("release", "dev"),
+    shows="Katomic runs the README's example from its package and from a git URL.",
+)
 @mark.full
 @mark.needs("ip")
 @mark.parametrize("source", ["package", "git"])

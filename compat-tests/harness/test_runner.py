@@ -23,7 +23,7 @@ from pytest import mark
 @mark.parametrize("line", [
     stage("a", "echo {n} >>$HERE/ran", marks=[mark.gate, mark.budget(0), mark.xdist_group("g")], n=(9, 1)),
     stage("b", "test -e $HERE/repaired; true", marks=[mark.extended, mark.xdist_group("g")]),
-    stage("c", "true", marks=[mark.extended, mark.alone]),
+    stage("c", "true", marks=[mark.extended, mark.alone], shows="It passes."),
     stage("d", "false", marks=[mark.full, mark.needs("absent-one", "absent-two")]),
 ])
 def test(line, size):
@@ -54,6 +54,10 @@ def test_a_file_in_a_new_folder_joins_its_stage_or_stops_the_run(runner: Runner,
     file.write_text("def test(): pass\n")
     run = runner("--list")
     assert run.returncode and "new/folder/test_new.py::test needs the marker `stage`" in run.stderr, run
+
+
+def test_the_list_prints_a_description_below_its_stage_and_not_as_a_size(runner: Runner) -> None:
+    assert re.search(r"^extended +c *\n +It passes\.\nfull +d", runner("--list").stdout, re.MULTILINE)
 
 
 def test_no_test_file_lies_outside_the_folders_that_are_searched() -> None:

@@ -7,7 +7,15 @@ from harness import Node
 from pytest import mark
 
 REALTIME = ["katomic.threads.realtime=true"]
-pytestmark = [mark.stage("realtime"), mark.extended, mark.needs("root", "taskset", "prlimit", "setpriv")]
+pytestmark = [
+    mark.stage(
+        "realtime",
+        shows="A node with real-time threads notices that its other threads lack CPU time, and warns if it gets no "
+        "priority.",
+    ),
+    mark.extended,
+    mark.needs("root", "taskset", "prlimit", "setpriv"),
+]
 
 
 def test_a_niced_node_beside_busy_loops_is_unfit(case):

@@ -20,7 +20,16 @@ from grpc_tools import protoc
 from harness import REGISTRY, Node, page
 from pytest import fixture, mark
 
-pytestmark = [mark.stage("decoding", schemas=(60, 15), records=30, seed=1), mark.extended]
+pytestmark = [
+    mark.stage(
+        "decoding",
+        schemas=(60, 15),
+        records=30,
+        seed=1,
+        shows="Decoded records equal those of fastavro and Google's Protobuf library.",
+    ),
+    mark.extended,
+]
 
 # The years 1 to 9999.
 SECONDS = -62_135_596_800, 253_402_300_799

@@ -101,7 +101,7 @@ def search_for(seconds, search, responses):
     return time.monotonic() - began
 
 
-@mark.stage("search", mib=(10_240, 80))
+@mark.stage("search", mib=(10_240, 80), shows="A search of 10 GiB at most doubles the commit p50.")
 @mark.alone
 def test_a_long_search_shows_its_progress_and_at_most_doubles_the_commit_time(case, size):
     node = Node(case, [SHOWN]).start()
@@ -142,7 +142,7 @@ def test_a_long_search_shows_its_progress_and_at_most_doubles_the_commit_time(ca
     assert statistics.median(beside) <= 2 * statistics.median(quiet)
 
 
-@mark.stage("search-partitions", partitions=(10_000, 500))
+@mark.stage("search-partitions", partitions=(10_000, 500), shows="A search of 10,000 partitions misses nothing.")
 def test_browsing_searching_and_tailing_many_partitions_miss_and_repeat_nothing(case, size):
     node = Node(case, [SHOWN]).start()
     node.cli("topic", "create", "wide", "--partitions", size.partitions)
@@ -251,7 +251,14 @@ def check_topic(node, topic, must_fail):
     assert status in (200, 413, 422), topic
 
 
-@mark.stage("low-memory-records", bomb_mib=(250, 20), huge_mib=(95, 20), large_mib=(15, 1), readers=(8, 1))
+@mark.stage(
+    "low-memory-records",
+    bomb_mib=(250, 20),
+    huge_mib=(95, 20),
+    large_mib=(15, 1),
+    readers=(8, 1),
+    shows="A bad or oversized record fails only its row, within 512 MiB.",
+)
 @mark.needs("root")
 def test_a_bad_or_oversized_record_fails_only_its_row_within_512_mib(case, size):
     node = Node(case, [SHOWN, REGISTRY, f"message.max.bytes={100 * MIB}"]).start()

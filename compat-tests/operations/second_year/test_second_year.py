@@ -118,7 +118,12 @@ def costs(case, percent):
     return found
 
 
-@mark.stage("second-year", percent=(100, 10))
+@mark.stage(
+    "second-year",
+    percent=(100, 10),
+    shows="Whether an old cluster commits and fails over like a new one, within 1 GiB. It has a week of Flink's "
+    "ids, a million producers, 50,000 abandoned groups, 100,000 segments and ten million keys.",
+)
 def test_an_aged_cluster_commits_like_a_new_one(case, size):
     case.patience = 900
     tenth, whole = costs(case, size.percent // 10), costs(case, size.percent)
@@ -128,7 +133,11 @@ def test_an_aged_cluster_commits_like_a_new_one(case, size):
     assert [name for name in whole if whole[name] > 15 * tenth[name]] == []
 
 
-@mark.stage("million-ids", ids=(1_000_000, 20_000))
+@mark.stage(
+    "million-ids",
+    ids=(1_000_000, 20_000),
+    shows="A million transactional ids that expire together hold writes for at most 30 ms. It needs an idle machine.",
+)
 def test_transactional_ids_that_expire_together_hold_no_write_for_long(case, size):
     case.patience, node = 900, Node(case)
     node.start()

@@ -238,7 +238,15 @@ def check_small(bootstrap: str, writer: SmallWriter, aborts_max: int) -> None:
         raise Failure(f"{writer.aborted} small transactions to {writer.topic} were aborted")
 
 
-@mark.stage("large-transaction", gib=(4.0, 0.25), nodes=3, batch_kib=512, resident_mib=1024, kills=1)
+@mark.stage(
+    "large-transaction",
+    gib=(4.0, 0.25),
+    nodes=3,
+    batch_kib=512,
+    resident_mib=1024,
+    kills=1,
+    shows="A 4 GiB transaction commits across a kill of the leader.",
+)
 @mark.full
 @mark.profile("release")
 def test_it_commits_whole_and_in_bounded_memory(case, size):
