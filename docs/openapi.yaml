@@ -3,7 +3,8 @@ info:
   title: Katomic's HTTP listener
   version: "1"
   description: >-
-    Atomic writes to several topics and groups. docs/http.md explains their rules and limits.
+    Atomic writes to several topics and groups. docs/http.md and docs/reference/http.md explain their rules and
+    limits.
     The same port serves Redpanda's routes for topics and consumers, which docs/http-proxy.md describes.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:

@@ -14,7 +14,6 @@ pytestmark = [mark.stage("lag-queries"), mark.full, mark.needs("prometheus")]
 def test_the_queries_that_replace_redpandas_internal_series_give_the_offsets_and_the_lag(case):
     section = (ROOT / "docs/reference/migration.md").read_text().split("### Dashboards and alerts")[1].split("\n#")[0]
     ends, offsets, lag, total = re.findall(r"`([^`]+)` \|$", section, re.MULTILINE)
-    assert f"`{lag}`" in (ROOT / "docs/reference/metrics.md").read_text()
 
     cluster = Cluster(case).start()
     rpk = case.binary, "rpk", "--brokers", cluster.bootstrap

@@ -59,7 +59,7 @@ groups:
             `katomic cluster status` has the details. member: a node has no store, or another one. store: the store lacks evicted
             segments. missing: a node does not find segments there that it should evict. folder: the store is not mounted. space:
             segments do not fit back on a disk. copy: the prefix has a second history. limit: there are a million archived
-            segments. level: the feature level is 0. docs/tiered-storage.md says what to do for each.
+            segments. level: the feature level is 0. docs/reference/tiered-storage.md says what to do for each.
       - alert: KatomicStoreMissingRecords
         expr: max by (job) (katomic_archive_missing_records) > 0
         for: 2m

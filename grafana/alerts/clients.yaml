@@ -101,7 +101,8 @@ groups:
           summary: "{{ $labels.job }} uses {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}"
           description: >-
             Look for clients that take a new producer, transactional id or group for each piece of work (`katomic txn list`,
-            `katomic group list`). "State and its budgets" in docs/operations.md says what happens at each limit.
+            `katomic group list`). "State and its budgets" in docs/reference/operations.md says what happens at each
+            limit.
       - alert: KatomicTransactionalIdsRefused
         expr: sum by (job) (increase(katomic_txn_ids_refused_total[10m])) > 0
         labels:

@@ -1,5 +1,5 @@
 # Prometheus alert rules: outbox workers whose records and offsets should be one entry, and deduplicated topics.
-# docs/reference/fused.md and docs/deduplication.md tell what the metrics mean.
+# docs/reference/fused.md and docs/reference/deduplication.md tell what the metrics mean.
 groups:
   - name: katomic-outbox
     rules:

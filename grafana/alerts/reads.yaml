@@ -49,6 +49,6 @@ groups:
         annotations:
           summary: "The leader {{ $labels.instance }} sends as much as it can, while a follower has room"
           description: >-
-            Its traffic cannot move: replication, a single consumer, or clients that stay on the leader, which docs/scaling.md
-            lists. Check that katomic.reads.spread is true, that the feature level is at least 4, and that the status page shows
-            the followers as fresh.
+            Its traffic cannot move: replication, a single consumer, or clients that stay on the leader, which
+            docs/reference/scaling.md lists. Check that katomic.reads.spread is true, that the feature level is at least 4, and
+            that the status page shows the followers as fresh.

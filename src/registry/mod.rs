@@ -1,4 +1,4 @@
-//! The rules of the schema registry (`docs/schema-registry.md`), without I/O.
+//! The rules of the schema registry (`docs/reference/schema-registry.md`), without I/O.
 //!
 //! The registry's store is the topic [`TOPIC`], and a [`View`] is what its records add up to. A [`Decider`] turns a
 //! request into a [`Plan`]: an answer, and the records that must be appended at the view's end before it is sent.

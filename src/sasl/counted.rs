@@ -1,4 +1,4 @@
-//! Decides which passwords count at the HTTP ports (`docs/security.md`, "Which passwords count").
+//! Decides which passwords count at the HTTP ports (`docs/reference/security.md`, "Which passwords count").
 //!
 //! An open admin port lets a stranger create the first users, under any name. So a password must not reach more records
 //! over HTTP than at the Kafka listeners.

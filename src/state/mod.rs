@@ -11,7 +11,7 @@
 //! Other modules may read the machine, but only applying an entry changes it.
 //!
 //! A *stage* is the batches and offsets of an open transaction. *TV1* and *TV2* are the transaction protocols before
-//! and after KIP-890. `docs/transactions.md` describes them.
+//! and after KIP-890. `docs/reference/transactions.md` describes them.
 //!
 //! Begin reading at `Command` in `command/mod.rs`, which lists what an entry can do, and then `Machine::apply`.
 

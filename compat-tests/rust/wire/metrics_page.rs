@@ -27,7 +27,7 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
   proxy's 3xx responses cannot fire, because the proxy never redirects.
 - The HTTP services lack Redpanda's `…_inflight_requests_…` and `…_queued_requests_…` gauges.
 - Redpanda's internal `vectorized_…` series are absent, so a query for them finds nothing.
-  [migration.md](../migration.md#dashboards-and-alerts) has their replacements.
+  [migration.md](migration.md#dashboards-and-alerts) has their replacements.
 
 The help texts use the terms of the [glossary](../internals/architecture.md#glossary). A test generates this page:
 `GOLDEN_UPDATE=1 cargo test --test wire metrics_page`.

@@ -1,4 +1,4 @@
-"""Follows "Turn it on in a running cluster" of docs/security.md, steps 2 to 5, under load."""
+"""Follows "Turn it on in a running cluster" of docs/reference/security.md, steps 2 to 5, under load."""
 
 from harness import Case, Failure, addresses, attempt, expect, request, run, say, wire
 from harness.certificates import RSA, issue
@@ -41,7 +41,7 @@ class Rollout:
         say("three open nodes are under load")
 
     def roll(self, what: str, setup: Setup) -> None:
-        """Restarts the followers and then the leader, as docs/operations.md says."""
+        """Restarts the followers and then the leader, as docs/cluster.md says."""
         leader, followers = self.cluster.settle()
         for node in [*followers, leader]:
             expect(f"{what}: the exit code of node {node.id}", node.stop(), 0)

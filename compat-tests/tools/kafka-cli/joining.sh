@@ -7,7 +7,7 @@ set_up_broker joining "$STATE_DIR" 4
 own=$(. "$dir/ports" && echo "${RPC[3]}")
 # Its seeds are the nodes of `main`.
 (. "$STATE_DIR/main/ports" && echo "RPC=(${RPC[*]} $own)") >>"$dir/ports"
-# As docs/cluster.md says: the controller's configuration, and the id of its directory, in one file.
+# As docs/reference/cluster.md says: the controller's configuration, and the id of its directory, in one file.
 cat >"$dir/meta.properties" <<END
 node.id=4
 process.roles=controller

@@ -1,4 +1,4 @@
-//! Decides who sees records, commits and lag history (`docs/security.md`, "Who sees records").
+//! Decides who sees records, commits and lag history (`docs/reference/security.md`, "Who sees records").
 
 use std::net::IpAddr;
 use std::sync::Arc;

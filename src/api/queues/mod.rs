@@ -1,4 +1,4 @@
-//! The APIs of share groups (KIP-932). The logic is in `leader/queues`, and `docs/queues.md` has the rules.
+//! The APIs of share groups (KIP-932). The logic is in `leader/queues`, and `docs/reference/queues.md` has the rules.
 
 pub(super) mod acknowledge;
 mod exchange;

@@ -1,4 +1,4 @@
-//! The HTTP listeners, and who can get in at each (`docs/http.md`).
+//! The HTTP listeners, and who can get in at each (`docs/reference/http.md`).
 //!
 //! Earlier releases accepted their addresses and ignored them. So on a secured node a listener needs a login unless its
 //! own settings say otherwise, and in production an open one stays closed until `katomic.unsecured.ports` names it.

@@ -1,4 +1,4 @@
-//! The schema registry's port (`docs/schema-registry.md`). The module `registry` has its rules.
+//! The schema registry's port (`docs/reference/schema-registry.md`). The module `registry` has its rules.
 //!
 //! A request asks the leader where the topic ends (`store`), waits until this node's view has got there (`follow`), and
 //! is decided. Its records are appended only if the topic still ends there. So requests are linearizable and ids are

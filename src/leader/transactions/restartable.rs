@@ -1,4 +1,4 @@
-//! Restartable transactional ids: TV1 transactions in memory without a begin marker (`docs/transactions.md`).
+//! Restartable transactional ids: TV1 transactions in memory without a begin marker (`docs/reference/transactions.md`).
 //!
 //! A commit of such an id carries a grant. Without a marker, a later leader cannot tell the retry of the last commit
 //! from the commit of a lost transaction. So a TV1 grant of an earlier term fences its epoch, and the application

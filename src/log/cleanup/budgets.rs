@@ -40,7 +40,7 @@ impl BudgetLog {
                     budget,
                     used,
                     limit,
-                    "a budget is used up: see \"State and its budgets\" in docs/operations.md"
+                    "a budget is used up: see \"State and its budgets\" in docs/reference/operations.md"
                 );
             }
         }

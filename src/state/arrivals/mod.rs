@@ -1,4 +1,4 @@
-//! Protects clients that keep running through a promotion, a restore or a recovery (`docs/migration.md`).
+//! Protects clients that keep running through a promotion, a restore or a recovery (`docs/reference/migration.md`).
 //!
 //! Such a client comes with ids and epochs that another log gave it. Each keeps its meaning here, or is refused:
 //!

@@ -16,7 +16,7 @@ fn found(batch: &RecordBatch) -> Result<Option<SentKeys>, KeysFault> {
 #[test]
 fn a_dedupe_key_is_the_documented_siphash() {
     // siphash("a", key=siphash("id", key=topic id)), computed by another program. Keys are stored, so changing the
-    // hash would let duplicates from before an upgrade through (`docs/deduplication.md`).
+    // hash would let duplicates from before an upgrade through (`docs/reference/deduplication.md`).
     let expected = [0x5a, 0xfb, 0x2b, 0x7a, 0x6e, 0x03, 0x01, 0x94, 0x44, 0xc2, 0xf0, 0xd3, 0x11, 0x0e, 0x0e, 0x47];
     assert_eq!(key_of(TOPIC, "id", b"a"), expected);
     assert_ne!(key_of(TOPIC, "i", b"da"), key_of(TOPIC, "id", b"a"), "the name is told from the value");

@@ -1,4 +1,5 @@
-//! Plays the walk-through of `docs/migration.md` and the example of `docs/reference/link.md`, with a mock as the old cluster.
+//! Plays the walk-through of `docs/migration.md` and the example of `docs/reference/link.md`, with a mock as the old
+//! cluster.
 
 use std::path::Path;
 

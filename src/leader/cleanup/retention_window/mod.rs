@@ -1,5 +1,6 @@
 //! Computes the retention window: how much longer retention keeps the oldest record that a group has not committed. It
-//! is only reported, and affects no decision (`docs/retention.md`). A queue's start counts as a committed offset.
+//! is only reported, and affects no decision (`docs/reference/retention.md`). A queue's start counts as a committed
+//! offset.
 //!
 //! Retention deletes whole segments, oldest first, so the record is deleted with its segment. By age, that happens when
 //! the maximum timestamps of this segment *and all earlier ones* are older than `retention.ms`. If `retention.bytes`
