@@ -11,7 +11,19 @@ from pytest import fixture, mark, param
 from sites import BehindHaproxy, Kafka, Katomic, WithDisksThatHang, WithNames
 
 pytestmark = [mark.alone, mark.needs("root", "ip", "nft", "java", "go")]
-SHORT, LONG = mark.stage("pauses", runs=1), mark.stage("pauses-long", runs=(5, 1))
+SHORT, LONG = (
+    mark.stage(
+        "pauses",
+        runs=1,
+        shows="librdkafka, Java and franz-go on default settings go on within 2 s of a planned stop, 3 s of a kill and "
+        "6 s of a network partition. Without a majority, they back off.",
+    ),
+    mark.stage(
+        "pauses-long",
+        runs=(5, 1),
+        shows="The pauses of clients stay within their bounds in five runs of each fault, also behind HAProxy.",
+    ),
+)
 # The longest pause in seconds.
 PLANNED, KILLED, CUT_OFF, RENAMED, WITH_SHORT_TIMEOUTS, BALANCED = 2, 3, 6, 10, 16, 10
 # The JVM keeps an address this long: DEFAULT_POSITIVE in sun.net.InetAddressCachePolicy.

@@ -55,7 +55,13 @@ def watch(cluster, done):
     return checked
 
 
-@mark.stage("relay-kills", rows=(100_000, 10_000), kills=(10, 1))
+@mark.stage(
+    "relay-kills",
+    rows=(100_000, 10_000),
+    kills=(10, 1),
+    shows="100,000 rows arrive once and in commit order through ten kills each of the relay, the leader and "
+    "PostgreSQL.",
+)
 @mark.full
 @mark.needs("postgresql")
 def test_every_row_arrives_once_and_in_commit_order(case, programs, size):

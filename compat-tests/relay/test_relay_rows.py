@@ -14,7 +14,11 @@ from pytest import mark
 from relayed import COLUMNS, TOPIC, Outbox
 
 pytestmark = mark.needs("postgresql")
-STANDARD = mark.stage("relay")
+STANDARD = mark.stage(
+    "relay",
+    shows="With PostgreSQL 15 and 18, katomic relay is exact through kills, failovers and changes of the table, or "
+    "stops at a gap. Its logins and messages work.",
+)
 
 
 @mark.stage("relay-short")
@@ -224,7 +228,7 @@ def test_the_guides_commands_print_what_it_shows(case):
     play(case, [("", block)], Server(case, case.ports()[0]).start().variables())
 
 
-@mark.stage("relay-large", megabytes=(1024, 64))
+@mark.stage("relay-large", megabytes=(1024, 64), shows="A transaction of 1 GiB takes the relay less than 50 MiB.")
 @mark.full
 @mark.alone
 def test_a_large_transaction_takes_little_memory(case, size):

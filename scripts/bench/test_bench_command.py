@@ -8,7 +8,14 @@ from harness.certificates import issue
 from harness.kafka import Kafka
 from pytest import approx, mark
 
-pytestmark = [mark.stage("bench-command"), mark.extended]
+pytestmark = [
+    mark.stage(
+        "bench-command",
+        shows="katomic bench --transactions runs against Apache Kafka with both protocols, over TLS, and with 1,000 "
+        "producers.",
+    ),
+    mark.extended,
+]
 
 
 def bench(node, flags):

@@ -9,7 +9,15 @@ from links import Links
 from pytest import mark, raises
 from wide import Site
 
-pytestmark = [mark.stage("limited-links"), mark.full, mark.needs("root", "ip", "nft", "openssl")]
+pytestmark = [
+    mark.stage(
+        "limited-links",
+        shows="The bandwidth limits and cuts of the harness's network hold. The benchmark limits what its nodes and "
+        "clients receive.",
+    ),
+    mark.full,
+    mark.needs("root", "ip", "nft", "openssl"),
+]
 MEGABYTE = 1_000_000
 
 

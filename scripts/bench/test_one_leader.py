@@ -42,7 +42,13 @@ def kill_during_backfill(site, topic, seconds):
     return rate, pause
 
 
-@mark.stage("backfill-kill", runs=(10, 1), seconds=(60, 30))
+@mark.stage(
+    "backfill-kill",
+    runs=(10, 1),
+    seconds=(60, 30),
+    shows="A backfill fills the leader's limited network for a minute. When the follower that is ahead dies, "
+    "writes pause for at most 2 s.",
+)
 @mark.needs("root", "ip", "nft")
 def test_writes_go_on_when_the_follower_that_is_ahead_dies_during_a_backfill(case, size):
     links = Links()
@@ -83,7 +89,11 @@ def keep_busy(producers, end):
         time.sleep(0.02)
 
 
-@mark.stage("overload", minutes=(30, 2))
+@mark.stage(
+    "overload",
+    minutes=(30, 2),
+    shows="Three nodes with a tenth of a core each change their leader at most twice in 30 minutes of full load.",
+)
 @mark.needs("root")
 def test_an_overloaded_cluster_hands_over_at_most_twice(case, size):
     cluster = Cluster(case, 3).start()

@@ -12,7 +12,17 @@ from pytest import mark, param
 from scrape import PROMETHEUS
 
 NEEDS = mark.needs("root", "cgroup-v1", "micromamba", "go", "ip", "nft", "openssl")
-pytestmark = [mark.stage("chart-pods", runs=10), mark.full, mark.alone, NEEDS]
+pytestmark = [
+    mark.stage(
+        "chart-pods",
+        runs=10,
+        shows="On a real kubelet, the chart installs, upgrades, scales and restores. Evictions and swapped addresses "
+        "lose and repeat no record. It needs cgroup v1.",
+    ),
+    mark.full,
+    mark.alone,
+    NEEDS,
+]
 # The last one whose manifest was not generated.
 RELEASE = "940c7345"
 LONG = "membership", "growing", "logins_without_tls", "spread", "restarts", "evictions", "resizing"

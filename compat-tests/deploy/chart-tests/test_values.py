@@ -14,7 +14,15 @@ from harness import HOST, ROOT, Case, attempt, run
 from pod_spec import command_of, expand, image_variables, secret, variables_of
 from pytest import mark
 
-pytestmark = [mark.stage("chart", update="no"), mark.extended, mark.needs("micromamba", "go", "openssl")]
+pytestmark = [
+    mark.stage(
+        "chart",
+        update="no",
+        shows="Kubernetes admits the chart, and the manifest is current. --size update=yes regenerates it.",
+    ),
+    mark.extended,
+    mark.needs("micromamba", "go", "openssl"),
+]
 HEADER = """# Three nodes without TLS or logins (docs/kubernetes.md): kubectl apply -f docker/kubernetes.yaml
 # Generated from docker/chart by: scripts/test.sh --only chart --size update=yes
 """

@@ -7,7 +7,17 @@ from commands import unit_tests
 from harness import Node, say, until
 from pytest import fixture, mark, param
 
-pytestmark = [mark.stage("azure", seconds=5, moments=3), mark.extended, mark.needs("go", "node")]
+pytestmark = [
+    mark.stage(
+        "azure",
+        seconds=5,
+        moments=3,
+        shows="The tests of a faulty store, tiering, the audit and restores, the manual's commands, and the loss of "
+        "all disks pass with Azurite.",
+    ),
+    mark.extended,
+    mark.needs("go", "node"),
+]
 # Each gets a new server, because Azurite slows down with the number of its blobs.
 UNIT_TESTS = {
     "requests": "store::tests::azurite --ignored --skip paginated",

@@ -16,7 +16,15 @@ pytestmark = mark.needs("go", "seaweedfs")
 DISASTERS = [
     # CI machines can stall for seconds, and no standard check may depend on their speed.
     stage("backup", 10, marks=[mark.extended], seconds=5, moments=3),
-    stage("disaster", 2, marks=[mark.full, mark.alone], seconds=(60, 5), moments=(50, 2)),
+    stage(
+        "disaster",
+        2,
+        marks=[mark.full, mark.alone],
+        seconds=(60, 5),
+        moments=(50, 2),
+        shows="After the loss of all disks, a restore loses at most 2 s. That restore and those to 50 earlier moments "
+        "have whole transactions and matching offsets.",
+    ),
 ]
 
 
@@ -26,7 +34,7 @@ def store(case):
     return Store(case)
 
 
-@mark.stage("backup")
+@mark.stage("backup", shows="The store, the manual's S3 commands and restores work with SeaweedFS.")
 @mark.extended
 def test_the_stores_unit_tests_and_the_manuals_commands_work_with_s3(case, store):
     # When one test cancels a GET, SeaweedFS 4.09 can fail the PUTs of another with InvalidRequest.

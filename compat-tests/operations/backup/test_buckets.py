@@ -7,7 +7,14 @@ from commands import unit_tests, verified_batches
 from harness import Cluster, Node
 from pytest import fixture, mark
 
-pytestmark = [mark.stage("buckets"), mark.extended]
+pytestmark = [
+    mark.stage(
+        "buckets",
+        shows="With a mock of S3, the backup works on a locked bucket and with rights limited to a prefix. Commands "
+        "wait for a silent token server.",
+    ),
+    mark.extended,
+]
 
 
 @fixture

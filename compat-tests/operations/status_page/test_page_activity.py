@@ -14,7 +14,16 @@ from confluent_kafka import Producer
 from harness import ROOT, Cluster, Node
 from pytest import approx, mark
 
-pytestmark = [mark.stage("page-activity", pictures=""), mark.full, mark.needs("chromium")]
+pytestmark = [
+    mark.stage(
+        "page-activity",
+        pictures="",
+        shows="In Chromium, a restarted follower draws the commits of earlier leaders, and every page names a starved "
+        "node.",
+    ),
+    mark.full,
+    mark.needs("chromium"),
+]
 
 
 @contextlib.contextmanager

@@ -12,7 +12,15 @@ from harness import ROOT, Cluster, Node, request
 from pytest import mark
 from shop import produce
 
-pytestmark = [mark.stage("page-reads", pictures=""), mark.full, mark.needs("chromium")]
+pytestmark = [
+    mark.stage(
+        "page-reads",
+        pictures="",
+        shows="In Chromium, a follower's page shows full networks and moved librdkafka consumers.",
+    ),
+    mark.full,
+    mark.needs("chromium"),
+]
 
 
 @contextlib.contextmanager

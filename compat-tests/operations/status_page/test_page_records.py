@@ -15,7 +15,14 @@ from pytest import fixture, mark
 from shop import FIRST_ID, Shop, post, produce
 
 pytestmark = [
-    mark.stage("page-records", partitions=(10_000, 120), pictures="", update="no"),
+    mark.stage(
+        "page-records",
+        partitions=(10_000, 120),
+        pictures="",
+        update="no",
+        shows="In Chromium, an order leads to its shipment, and markup stays text. --size update=yes remakes the "
+        "manual's screenshot.",
+    ),
     mark.full,
     mark.needs("chromium"),
 ]

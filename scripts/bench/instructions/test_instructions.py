@@ -143,7 +143,13 @@ def compare(counts: dict[str, int], bound: float, update: str) -> None:
     assert counts == expected, "if the change is intended, store it with --size update=yes"
 
 
-@mark.stage("instructions", update="no")
+@mark.stage(
+    "instructions",
+    update="no",
+    shows="Under callgrind, a produce, a transaction and a fetch each stay within 5 % of their stored count. Other "
+    "load adds up to 10 %. The transactions of ten producers stay within 10 %, on a leader and on a "
+    "follower. --size update=yes stores new counts.",
+)
 @mark.extended
 @mark.alone
 @mark.profile("release")
@@ -181,7 +187,11 @@ def test_the_counts_of_ten_producers_are_near_the_stored_ones(case, size):
     compare({name: min(counts[name] for counts in trials) for name in counted}, CLUSTER_BOUND, size.update)
 
 
-@mark.stage("ring-instructions")
+@mark.stage(
+    "ring-instructions",
+    shows="Under callgrind, the commit ring takes at most 2 % of a transaction with two outputs and a group "
+    "offset, and 0.3 % of a produce.",
+)
 @mark.extended
 @mark.profile("release")
 @mark.needs("valgrind")
