@@ -1,4 +1,7 @@
-"""The pauses of docs/reference/failover.md. Each run has a new cluster, and real librdkafka, Java and franz-go clients."""
+"""The pauses of docs/reference/failover.md.
+
+Each run has a new cluster, and real librdkafka, Java and franz-go clients.
+"""
 
 import threading
 import time
