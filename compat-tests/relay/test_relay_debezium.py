@@ -23,6 +23,8 @@ TUNED = {"poll.interval.ms": 1, "max.batch.size": 8192, "max.queue.size": 32768,
 TUNED |= {"producer.override.linger.ms": 0, "producer.override.batch.size": 262144}
 JVM = "-Xmx2g", "-Xms1g", "-XX:TieredStopAtLevel=4"
 RATE, ROW_BYTES = 200, 1024
+# A connector that has just started is slow with its first rows.
+START_SECONDS = 4
 
 
 @mark.stage("relay")
@@ -53,8 +55,8 @@ def test_debeziums_router_gives_the_same_records(case):
 
 
 def delays_ms(outbox, seconds):
-    """Returns p50 and p99 from the moment before each COMMIT until a consumer has the record."""
-    began, delays = {}, []
+    """Returns p50 and p99 from the moment before each COMMIT until a consumer has the record, after a warm-up."""
+    began, delays, seconds = {}, [], seconds + START_SECONDS
 
     def write():
         with outbox.connect() as database:
@@ -75,7 +77,7 @@ def delays_ms(outbox, seconds):
                 record = consumer.poll(60)
                 assert record is not None, writer.result()
                 delays.append(1000 * (time.monotonic() - began[record.value()]))
-    cuts = statistics.quantiles(delays, n=100)
+    cuts = statistics.quantiles(delays[RATE * START_SECONDS :], n=100)
     return cuts[49], cuts[98]
 
 
