@@ -50,7 +50,7 @@ fn rpk_dry_runs_change_nothing_and_incomplete_commands_say_what_they_lack() {
     assert!(!rpk.ok("topic describe t --format wide").contains("123456"));
     rpk.fails("topic alter-config t", "give --set");
     rpk.fails("topic add-partitions absent -n 1", "absent UNKNOWN_TOPIC_OR_PARTITION");
-    rpk.fails("group seek new --to start", "there is no group new");
+    rpk.fails("group seek new --to start", "group new has no offsets; --topics with --allow-new-topics");
     rpk.shows("group seek new --to 0 --topics t --allow-new-topics", "t 0 -1 0\n");
     rpk.fails("group seek new --to 1700000000000000", "seconds, milliseconds or nanoseconds");
     rpk.produce("t", "a\nb\n");
