@@ -57,6 +57,7 @@ fn the_end_of_the_log_and_large_batches_are_sent_from_memory() {
 #[test]
 fn the_tail_serves_a_backlog_whose_file_is_damaged() {
     let world = written(200, 39);
+    world.checkpoint().unwrap();
     world.disk.damage(Path::new(LOG), 4_080, 1);
     assert!(world.sends_from_a_file(world.last_index(), all_from(0)));
     world.sends_from_a_file(world.last_index(), all_from(40));
