@@ -94,11 +94,15 @@ def produce(producer: Producer, row: Row, topic: str, value: bytes | None) -> No
 def send(producer: Producer, group: object, batch: UUID, rows: list[Row]) -> None:
     """Commits the rows' records together with the batch's receipt."""
     producer.begin_transaction()
-    for row in rows:
-        produce(producer, row, "invoices", b"invoice for " + (row[3] or b""))
-        produce(producer, row, "shipments", b"parcel for " + (row[3] or b""))
-    producer.send_offsets_to_transaction([TopicPartition(RECEIPTS, 0, 0, str(batch))], group, TIMEOUT)
-    producer.commit_transaction(TIMEOUT)  # Fails if any record was refused.
+    try:
+        for row in rows:
+            produce(producer, row, "invoices", b"invoice for " + (row[3] or b""))
+            produce(producer, row, "shipments", b"parcel for " + (row[3] or b""))
+        producer.send_offsets_to_transaction([TopicPartition(RECEIPTS, 0, 0, str(batch))], group, TIMEOUT)
+        producer.commit_transaction(TIMEOUT)  # Fails if any record was refused.
+    except KafkaException:
+        producer.flush(1)  # Calls `report`, which names the refused row.
+        raise
 
 
 def relay(database: psycopg.Connection) -> Iterator[None]:
