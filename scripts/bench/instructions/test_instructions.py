@@ -8,12 +8,15 @@ and messages as their timing allows, so those counts have a wider bound.
 import json
 import platform
 import re
+import struct
 import time
 from collections.abc import Callable
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import Cluster, Node, run
+from harness.batches import batch_of_one
+from harness.wire import FETCH, Connection, one_partition, to_node
 from pytest import approx, mark
 
 EXPECTED = Path(__file__).with_name("expected.json")
@@ -21,6 +24,7 @@ BOUND, CLUSTER_BOUND = 0.05, 0.10
 TRIALS, WRITES = 6, 150
 # The fetches read all that the produce trials wrote.
 OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
+OPERATIONS |= {"fetch_small_batches": 100, "fetch_small_batches_from_file": 100}
 # The most that the commit ring may take of an operation.
 RING_SHARES = {"produce": 0.003, "fan_out": 0.02}
 BATCH_RECORDS = 10
@@ -86,6 +90,29 @@ class Client:
         consumer.close()
 
 
+class Replay:
+    """Reads batches of one record each, again and again. The tail has them all, and so has the file."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection, self.batch = connection, batch_of_one(VALUE)
+        for offset in range(600):
+            assert connection.produce("small", 0, self.batch, TIMEOUT) == (0, offset)
+        # A connection's first response is limited.
+        self.fetch(600)
+
+    def fetch(self, batches: int) -> int:
+        """Returns the number of batches in the response."""
+        place = one_partition("small") + struct.pack(">qi", 0, batches * len(self.batch))
+        response = self.connection.request(FETCH, 4, struct.pack(">iiiib", -1, 0, 0, 1 << 20, 0) + place)
+        return response.count(self.batch[16:])
+
+    def fetch_small_batches(self, count: int) -> None:
+        assert [self.fetch(100) for _ in range(count)] == [100] * count
+
+    def fetch_small_batches_from_file(self, count: int) -> None:
+        assert [self.fetch(500) for _ in range(count)] == [500] * count
+
+
 def under_callgrind(case, nodes: list[Node]) -> None:
     # Reading the debug information would take longer than the run.
     run("strip", "--wildcard", "--keep-symbol=*CommitRing*_apply*", "-o", "katomic", case.binary)
@@ -146,7 +173,7 @@ def compare(counts: dict[str, int], bound: float, update: str) -> None:
 @mark.stage(
     "instructions",
     update="no",
-    shows="Under callgrind, a produce, a transaction and a fetch each stay within 5 % of their stored count. Other "
+    shows="Under callgrind, a produce, a transaction and three kinds of fetch stay within 5 % of their counts. Other "
     "load adds up to 10 %. The transactions of ten producers stay within 10 %, on a leader and on a "
     "follower. --size update=yes stores new counts.",
 )
@@ -158,6 +185,19 @@ def test_each_count_is_near_the_stored_one(case, size):
     node = start(case)
     client = Client(node.kafka)
     works = (client.produce, client.transaction, client.fetch)
+    compare({work.__name__: min(count(node, work)[0] for _ in range(TRIALS)) for work in works}, BOUND, size.update)
+
+
+@mark.stage("instructions", update="no")
+@mark.extended
+@mark.alone
+@mark.profile("release")
+@mark.needs("valgrind")
+def test_the_counts_of_fetches_of_small_batches_are_near_the_stored_ones(case, size):
+    node = start(case)
+    node.cli("topic", "create", "small", "--partitions", 1)
+    replay = Replay(case.enter_context(to_node(node, tls=False)))
+    works = (replay.fetch_small_batches, replay.fetch_small_batches_from_file)
     compare({work.__name__: min(count(node, work)[0] for _ in range(TRIALS)) for work in works}, BOUND, size.update)
 
 
