@@ -101,7 +101,8 @@ def send(producer: Producer, group: object, batch: UUID, rows: list[Row]) -> Non
         producer.send_offsets_to_transaction([TopicPartition(RECEIPTS, 0, 0, str(batch))], group, TIMEOUT)
         producer.commit_transaction(TIMEOUT)  # Fails if any record was refused.
     except KafkaException:
-        producer.flush(1)  # Calls `report`, which names the refused row.
+        while producer.poll(0.1):  # Calls `report`, which names the refused row.
+            pass
         raise
 
 
