@@ -109,9 +109,9 @@ METRICS = {
 # The nodes of one cluster, added up as Redpanda's dashboards do.
 SUMS = {
     "sum(redpanda_cluster_brokers{job='katomic'})": 3,
-    # The load's two topics, and _schemas.
-    "sum(redpanda_cluster_topics{job='katomic'})": 3,
-    "sum(redpanda_cluster_partitions{job='katomic'})": 5,
+    # The load's three topics, and _schemas.
+    "sum(redpanda_cluster_topics{job='katomic'})": 4,
+    "sum(redpanda_cluster_partitions{job='katomic'})": 6,
     "sum(redpanda_cluster_unavailable_partitions{job='katomic'})": 0,
     "sum(redpanda_kafka_under_replicated_replicas{job='katomic'})": 0,
     "count(redpanda_kafka_consumer_group_lag_sum{job='katomic',redpanda_group='stopped'})": 1,

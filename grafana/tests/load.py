@@ -122,6 +122,16 @@ def over_http(_bootstrap: str, over: threading.Event) -> None:
         send(proxy, "POST", "/topics/orders", {"records": [{"value": 1}]}, "vnd.kafka.json.v2+json")
 
 
+def relay(bootstrap: str, over: threading.Event) -> None:
+    """Stands in for `katomic relay`, whose offset is the time of its last transaction."""
+    admin = AdminClient({"bootstrap.servers": bootstrap})
+    admin.create_topics([NewTopic("katomic-relay", 1, -1)])["katomic-relay"].result(30)
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "katomic-relay-orders"})
+    while not over.wait(1):
+        consumer.commit(offsets=[TopicPartition("katomic-relay", 0, int(time.time()))], asynchronous=False)
+    consumer.close()
+
+
 def main():
     bootstrap, seconds = sys.argv[1], float(sys.argv[2])
     admin = AdminClient({"bootstrap.servers": bootstrap})
@@ -134,7 +144,7 @@ def main():
         stopped.commit(offsets=[TopicPartition("orders", partition, 0) for partition in (0, 1)], asynchronous=False)
         stopped.close()
     over = threading.Event()
-    works = (transactions, produce, consume, share, outbox, over_http)
+    works = (transactions, produce, consume, share, outbox, over_http, relay)
     with ThreadPoolExecutor(len(works)) as threads:
         clients = [threads.submit(work, bootstrap, over) for work in works]
         time.sleep(seconds)
