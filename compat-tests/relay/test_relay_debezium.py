@@ -21,6 +21,8 @@ STREAMS = "SELECT active FROM pg_replication_slots WHERE slot_name = 'debezium'"
 # Debezium at its best: a short poll interval, large batches, both compilers, and a heap that needs few collections.
 TUNED = {"poll.interval.ms": 1, "max.batch.size": 8192, "max.queue.size": 32768, "snapshot.mode": "no_data"}
 TUNED |= {"producer.override.linger.ms": 0, "producer.override.batch.size": 262144}
+# The task reads its offset back after each commit. Now and then, that waits for the end of an idle Fetch.
+TUNED |= {"consumer.override.fetch.max.wait.ms": 5}
 JVM = "-Xmx2g", "-Xms1g", "-XX:TieredStopAtLevel=4"
 RATE, ROW_BYTES = 200, 1024
 # A connector that has just started is slow with its first rows.
