@@ -51,6 +51,7 @@ class Setup:
     has_http: bool = False
     variables: dict[str, str] = field(default_factory=dict)
     has_registry: bool = False
+    has_fsync: bool = True
 
 
 class Katomic(Server):
@@ -62,6 +63,7 @@ class Katomic(Server):
             if setup.nodes > 1:
                 node.seeds = list(map(local, self.ports(3 if setup.round_trip_micros else 1)))
                 node.flags = ["--advertise-rpc-addr", node.seeds[at]]
+            node.flags += [] if setup.has_fsync else ["--unsafe-bypass-fsync"]
             node.variables |= setup.variables
             if setup.sync_micros:
                 node.variables.update(LD_PRELOAD=os.environ["BENCH_SLOW_SYNC"], SLOW_SYNC_MICROS=str(setup.sync_micros))

@@ -23,6 +23,8 @@ READERS = {1: 50, 100: 20, 1000: 2}
 # The leader protects a small writer for this many seconds after its last write.
 SMALL_WRITER_SECONDS = 5.3
 SHAPED_MEGABITS = 500
+# Kafka's variant for each durability that both brokers can have.
+DURABILITIES = {"both-sync": "fsync", "neither-syncs": "plain"}
 CODECS = ("lz4", "zstd")
 RATES = {3: (1000, 2500, 5000), 1: (2000, 5000)}
 MODES = ("ordered", "deduplicated", "fused", "restartable", "memory", "logged")
@@ -169,11 +171,28 @@ def limited_links(stage: Stage, has_kafka: bool = True) -> None:
     wide.measure(stage.results, form.links, stage.nodes, programs, form.rounds, form.duration)
 
 
-def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
+def produce(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
     for size in ("1KiB", "1MB") if stage.nodes == 3 else ("100B", "1KiB", "1MB"):
         stage.compare(f"{prefix}produce-{size}", f"produce --size {size} --max-bytes 100GB", pair)
+
+
+def bulk(stage: Stage, prefix: str, pair: dict[str, Server]) -> None:
+    produce(stage, prefix, pair)
     stage.compare(f"{prefix}consume", f"consume --bytes {stage.form.consume_mb}MB", pair)
     stage.note(f"{prefix}memory", {label: {"mib": server.resident_mib()} for label, server in pair.items()})
+
+
+def equal_durability(stage: Stage) -> None:
+    """Compares the brokers when both sync before they acknowledge, and when neither does."""
+    for name, variant in DURABILITIES.items():
+        setup, out = Setup(1, has_fsync=variant == "fsync"), stage.results.out
+        with servers.katomic(setup, out) as ours, servers.kafka(1, variant, out) as kafka:
+            pair, work = {"katomic": ours, "kafka": kafka}, worker("outbox", RATES[1][0])
+            for label, server in pair.items():
+                stage.warm_up(label, server, [worker("outbox", RATES[1][-1])], stage.form.jvm_warmup / 4)
+            # The worker comes first, so that it does not meet the removal of the producers' topics.
+            stage.compare(f"{name}-worker", work, pair)
+            produce(stage, f"{name}-", pair)
 
 
 def replays(stage: Stage) -> None:
@@ -459,6 +478,7 @@ STAGES: dict[tuple[int, str], Callable[[Stage], None]] = {
     (3, "checks"): checks,
     (1, "floor"): against_floor,
     **{(1, variant): kafka_stage(variant) for variant in ("plain", "fsync")},
+    (1, "durability"): equal_durability,
     (1, "replay"): replays,
     (1, "checks"): checks,
     (1, "recovery"): recovery,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import links
 from replay import SHAPES
 from rounds import Results, Row
-from stages import BULK_PRODUCERS, CODECS, COUNTING_SYNC_MS, MODES, READERS, SHAPED_MEGABITS
+from stages import BULK_PRODUCERS, CODECS, COUNTING_SYNC_MS, DURABILITIES, MODES, READERS, SHAPED_MEGABITS
 from steady import SPREADS
 
 NAMES = {
@@ -206,6 +206,14 @@ def one_node() -> Iterator[Figure]:
     yield Figure("commit p50 on a full node, ms", "1-flat", P50, "little", 1.2, "much")
 
 
+def equal_durability() -> Iterator[Figure]:
+    for name in DURABILITIES:
+        title = name.replace("-", " ")
+        for figure in bulk(f"1-{name}"):
+            yield Figure(f"{title}: {figure.title}", figure.row, figure.metric, target=1.0)
+        yield from end_to_end(f"{title}: ordered worker at 2,000/s", f"1-{name}-worker", "katomic", "kafka", 1.0)
+
+
 def replays() -> Iterator[Figure]:
     for peer in ("kafka", "baseline"):
         for (title, shape), first in zip(SHAPES.items(), (0.9, 0.7), strict=True):
@@ -370,6 +378,7 @@ def all_tables(results: Results) -> dict[str, str]:
         "validation": comparisons(results, validation()),
         "realtime": comparisons(results, realtime()),
         "one-node": comparisons(results, one_node()),
+        "durability": comparisons(results, equal_durability()),
         "replay": comparisons(results, replays()),
         "other-kafkas": comparisons(results, other_kafkas()),
         "baseline": comparisons(results, baseline()),
