@@ -417,6 +417,10 @@ fn set_up_socket(socket: &TcpStream, peer: SocketAddr) -> String {
     if let Err(error) = socket.set_nodelay(true).and_then(|()| SockRef::from(socket).set_keepalive(true)) {
         tracing::debug!(%peer, %error, "a socket option cannot be set");
     }
+    #[cfg(target_os = "linux")]
+    if let Err(error) = SockRef::from(socket).set_tcp_notsent_lowat(write_queue::UNSENT_BYTES_MAX) {
+        tracing::debug!(%peer, %error, "the unsent bytes of a socket cannot be limited");
+    }
     format!("/{}", peer.ip())
 }
 

@@ -416,3 +416,17 @@ async fn connections_have_tcp_keepalive() {
     assert_eq!(set_up_socket(&stream, peer), "/127.0.0.1");
     assert!(SockRef::from(&stream).keepalive().unwrap() && stream.nodelay().unwrap());
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_kernel_holds_little_for_a_client_that_does_not_read() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = tokio::net::TcpSocket::new_v4().unwrap();
+    client.set_recv_buffer_size(64 << 10).unwrap();
+    let _client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+    let (stream, peer) = listener.accept().await.unwrap();
+    set_up_socket(&stream, peer);
+    let (socket, part) = (SockRef::from(&stream), vec![0; 1 << 20]);
+    let taken: usize = std::iter::from_fn(|| socket.send(&part).ok()).sum();
+    assert!((1..512 << 10).contains(&taken), "the socket has taken {taken} bytes");
+}

@@ -23,6 +23,12 @@ use crate::egress::{ResponseKind, Sender};
 /// The most pieces per vectored write: far below the kernel's limit of 1024, and enough to amortise the system call.
 const PIECES_PER_WRITE: usize = 64;
 
+/// A socket takes no further write while it holds this much that TCP has not sent yet. The bytes in flight do not
+/// count, so a distant client still gets its whole window. With a longer queue, large responses go more slowly and
+/// cost more CPU time, and every slow reader holds megabytes of the kernel's memory.
+#[cfg(target_os = "linux")]
+pub(super) const UNSENT_BYTES_MAX: u32 = 16 << 10;
+
 /// How much of a file range is in memory at a time under TLS.
 const LOADED_BYTES_MAX: usize = 256 << 10;
 
