@@ -10,6 +10,7 @@ mod moves;
 pub mod reader;
 mod returns;
 mod sizes;
+mod slow;
 
 use std::sync::mpsc::{TryRecvError, channel};
 use std::time::{Duration, Instant};
