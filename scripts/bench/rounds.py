@@ -66,6 +66,7 @@ def run_side(side: Side, warmup: float, seconds: float) -> Run:
     os.sync()
     before = side.server.counters()
     run = side.run(warmup, seconds)
+    side.server.settle()
     if run.problems == [EMPTY] and seconds < EMPTY_SECONDS_MAX:
         return run_side(side, warmup, 2 * seconds)
     grown = {name: value - before[name] for name, value in side.server.counters().items()}

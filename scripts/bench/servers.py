@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from harness import HTTP, REGISTRY, Case, Cluster, run
+from harness import HTTP, REGISTRY, Case, Cluster, run, until
 from harness.processes import cpu_seconds, memory_mib
 
 KATOMIC_PORT = int(os.environ.get("BENCH_KATOMIC_PORT", "19592"))
@@ -36,6 +36,20 @@ class Server:
     def counters(self) -> dict[str, float]:
         """Returns the counters whose growth during a run is recorded."""
         return {}
+
+    def settle(self) -> None:
+        """Waits until the work that a turn has left behind cannot disturb another server."""
+
+
+@dataclass
+class Kafka(Server):
+    data: Path
+
+    def settle(self) -> None:
+        """Kafka frees a deleted topic's files at once, a second later. That would hold up the next server's syncs."""
+        # The brokers learn of a deletion after its response.
+        time.sleep(0.2)
+        until("Kafka has removed its deleted topics", lambda: not any(self.data.glob("node-*/*/*-delete")))
 
 
 @dataclass(frozen=True)
@@ -149,7 +163,7 @@ def kafka(nodes: int, variant: str, out: Path, *settings: str, round_trip_micros
         if variant == "tv1":
             downgrade = ["downgrade", "--feature", "transaction.version=1"]
             run(launcher / "tool", "features", "--bootstrap-server", local(KAFKA_PORT), *downgrade)
-        yield Server(address, [int(file.read_text()) for file in data.glob("node-*/pid")])
+        yield Kafka(address, [int(file.read_text()) for file in data.glob("node-*/pid")], data)
     finally:
         run(launcher / "down", "--data", data, "--wipe")
         if relay:

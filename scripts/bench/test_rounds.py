@@ -1,6 +1,7 @@
 """Tests which turns count."""
 
 import tempfile
+import threading
 import unittest
 from pathlib import Path
 from unittest import mock
@@ -8,6 +9,7 @@ from unittest import mock
 from clients import EMPTY, Run
 from pytest import mark
 from rounds import Results, Side
+from servers import Kafka
 
 pytestmark = [mark.stage("checkers"), mark.gate]
 
@@ -40,3 +42,15 @@ class TurnTest(unittest.TestCase):
 
         self.assertEqual(measure(run, is_quick=True).values("server", "tps"), [1])
         self.assertEqual(measure(run).problems, ["dropped 25 turns for stolen time, 0 for the EndTxn race"])
+
+    def test_a_turn_of_kafka_ends_when_its_deleted_topics_are_gone(self):
+        with tempfile.TemporaryDirectory() as out, mock.patch("os.sync"), mock.patch.object(Results, "say"):
+            deleted = Path(out, "node-1/log/bulk-0.0123abcd-delete")
+
+            def run(*_):
+                deleted.mkdir(parents=True)
+                threading.Timer(0.5, deleted.rmdir).start()
+                return Run({"tps": 1})
+
+            Results(Path(out)).measure("row", {"kafka": Side(Kafka("", [], Path(out)), run)}, 1, 0, 0.5)
+            self.assertFalse(deleted.exists())

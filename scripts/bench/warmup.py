@@ -33,3 +33,4 @@ def warm(results: Results, name: str, side: Side, window_seconds: float) -> None
             speeds.append(speed(side.run(0, min(window_seconds, RUN_SECONDS_MAX)).metrics))
         readings.append(statistics.median(speeds))
         results.say(f"warming up Kafka, {name}, window {len(readings)} of at most {WINDOWS_MAX}: {readings[-1]:,.1f}")
+    side.server.settle()
