@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use cold::ColdReads;
@@ -44,6 +45,10 @@ use crate::types::{LogIndex, Offset, TopicPartition};
 
 /// Up to this many partitions, reading them twice costs less than registering a fetch that need not wait.
 const READ_FIRST_PARTITIONS_MAX: usize = 4;
+
+/// While this many fetches read files, a further one copies from memory whatever is there, also a backlog. Each read
+/// of a file takes a thread, and the allocator gives each thread megabytes of its own.
+const FILE_READS_MAX: usize = 8;
 
 /// Returns `__consumer_offsets` as it is now. Only a fetch that names it calls this.
 pub(crate) type Offsets<'a> = &'a (dyn Fn() -> Option<OffsetsView> + Sync);
@@ -121,6 +126,8 @@ pub struct Reader {
     /// Each connection has its own.
     turns: Arc<Mutex<Turns>>,
     memory: Arc<Memory>,
+    /// A fetch that needs a file never waits for a permit, so that a slow read delays no other.
+    file_reads: Arc<Semaphore>,
     sessions: Arc<Sessions>,
 }
 
@@ -134,6 +141,7 @@ impl Reader {
             segments,
             waiters,
             memory: Memory::new(ANSWERS_BYTES_MAX),
+            file_reads: Arc::new(Semaphore::new(FILE_READS_MAX)),
             sessions: Arc::new(Sessions::new(sessions_max)),
         }
     }
@@ -249,16 +257,18 @@ impl Reader {
             if params.of.partition == OFFSETS {
                 return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, false);
             }
-            view.read(&self.segments, params, |visible, span| {
-                self.segments.read_to_send(params.of.partition, visible, span, false).transpose()
+            view.read(&self.segments, params, |visible, span| match self.file_reads.available_permits() {
+                0 => self.segments.read_tail(params.of.partition, visible, span).transpose(),
+                _ => self.segments.read_to_send(params.of.partition, visible, span, false).transpose(),
             })
         });
         if let Some(gathered) = in_memory {
             return gathered.holding(share);
         }
         let (Self { segments, cold, turns, .. }, pass) = (self.clone(), pass.clone());
+        let permit = self.file_reads.clone().try_acquire_owned().ok();
         let read = tokio::task::spawn_blocking(move || {
-            let (_pin, mut evicted) = (pin, Vec::new());
+            let (_pin, _permit, mut evicted) = (pin, permit, Vec::new());
             let gathered = pass.gather(bytes_max, |params| {
                 if params.of.partition == OFFSETS {
                     return offsets_topic::read(offsets.as_deref(), params, view.may_be_ahead, true);

@@ -28,10 +28,14 @@ struct World {
 
 impl World {
     fn new() -> Self {
+        Self::with_tails_of(1_000 + 2 * crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES)
+    }
+
+    fn with_tails_of(tail_bytes_max: usize) -> Self {
         let options = SegmentOptions {
             dir: "/segments".into(),
             unwritten_bytes_max: 1 << 20,
-            tail_bytes_max: 1_000 + 2 * crate::config::limits::SEGMENT_BATCH_OVERHEAD_BYTES,
+            tail_bytes_max,
             open_files_max: 8,
             free_bytes_min: 0,
         };
@@ -260,8 +264,27 @@ async fn one_fetch_combines_batches_from_segment_files_and_from_memory() {
     world.append(&[0, 1, 2], 100);
     let memory = world.reader.segments.read_memory(partition(0), LogIndex(31), Offset(0), 1 << 20, true);
     assert!(matches!(memory, Ok(None)), "the first batches are in files only");
+    let _others = world.reader.file_reads.try_acquire_many(FILE_READS_MAX as u32).unwrap();
     let fetched = world.reader.fetch(fetch(&[(0, 0), (1, 29), (2, 0)])).await;
     assert_eq!(bytes(&fetched), [3_100, 200, 100]);
+}
+
+#[tokio::test]
+async fn a_backlog_comes_from_memory_only_while_many_fetches_read_files() {
+    let mut world = World::with_tails_of(1 << 20);
+    (0..50).for_each(|_| world.append(&[0], 100));
+    world.checkpoint().await;
+    let held_bytes = async || {
+        let fetched = world.reader.fetch(fetch(&[(0, 0)])).await;
+        assert_eq!(bytes(&fetched), [5_000]);
+        fetched[0].result.as_ref().unwrap().bytes_held()
+    };
+    let others = world.reader.file_reads.try_acquire_many(FILE_READS_MAX as u32 - 1).unwrap();
+    assert_eq!((held_bytes().await, held_bytes().await), (0, 0), "each read returns its permit");
+    let last = world.reader.file_reads.try_acquire().unwrap();
+    assert_eq!(held_bytes().await, 5_000);
+    drop((others, last));
+    assert_eq!(held_bytes().await, 0);
 }
 
 #[tokio::test]
