@@ -8,7 +8,7 @@ use super::Mode;
 use super::cluster::changeable;
 use super::settings::Settings;
 use crate::types::settings::group::{self, GROUP_SETTINGS};
-use crate::types::settings::names::{self, BROKER_NAMES, Meaning, Row, TOPIC_NAMES};
+use crate::types::settings::names::{self, BROKER_NAMES, Meaning, OFF, Row, TOPIC_NAMES};
 use crate::types::settings::{BROKER_SETTINGS, Setting, TOPIC_SETTINGS, Valid, broker_setting};
 
 const BROKER_INTRODUCTION: &str = r#"# Settings
@@ -26,8 +26,8 @@ Give a setting as `--set name=value`, in the `--config` file, or in `KATOMIC_SET
 A running node applies the settings marked "reload" when it [reloads its file](../operations.md).
 Those marked "cluster" can be set for all nodes at once while they run. The others need a restart.
 
-| name | default | with `--mode production` | at run time | description |
-|---|---|---|---|---|
+| name | default | at run time | description |
+|---|---|---|---|
 "#;
 
 const TOPIC_INTRODUCTION: &str = r#"
@@ -58,7 +58,8 @@ A test generates this page from the source: `GOLDEN_UPDATE=1 cargo test --lib re
 Look here for a setting of Kafka 3, Kafka 4 or Redpanda that is not in [settings.md](settings.md) or
 [security-settings.md](security-settings.md). A name that ends in `*` is a prefix, and the first row that matches counts.
 
-*Followed* means that Katomic applies the value. You can set any other name on this page to an empty value or `null`.
+*Followed* means that Katomic applies the value, and *warning* that it warns instead. *Off* is `false`, `none` or
+`disabled`. You can set any name that is not followed to an empty value or `null`.
 "#;
 
 /// Returns the doc comments of the fields of [`Settings`], by the setting name that each begins with.
@@ -115,11 +116,12 @@ fn reference() -> String {
     let docs = field_docs();
     for name in Settings::names() {
         let default = dev.get(name);
-        let other = production.get(name).filter(|value| Some(*value) != default.as_ref()).cloned().unwrap_or_default();
+        let other = production.get(name).filter(|value| Some(*value) != default.as_ref());
+        let other = other.map(|value| format!(", or {value} with `--mode production`")).unwrap_or_default();
         let default = default.as_deref().or(broker_setting(name).and_then(|of| of.default)).unwrap_or("none");
         let ways = [("reload", is_reloaded(&dev, name)), ("cluster", changeable().any(|known| known == name))];
         let reload = ways.iter().filter(|(_, is_so)| *is_so).map(|(way, _)| *way).collect::<Vec<_>>().join(", ");
-        let _ = writeln!(out, "| `{name}` | {default} | {other} | {reload} | {} |", documented(name, &docs));
+        let _ = writeln!(out, "| `{name}` | {default}{other} | {reload} | {} |", documented(name, &docs));
     }
     out += TOPIC_INTRODUCTION;
     for setting in TOPIC_SETTINGS {
@@ -142,8 +144,11 @@ fn group_row(setting: &Setting) -> String {
 fn names_table(title: &str, table: &[Row]) -> String {
     let mut out = format!("\n## {title}\n\n| names | treatment |\n|---|---|\n");
     let quoted = |words: &str| words.split_whitespace().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ");
-    let unless =
-        |values: &str| if values.is_empty() { String::new() } else { format!(" except for {}", quoted(values)) };
+    let unless = |values: &str| match values {
+        "" => String::new(),
+        OFF => " unless off".to_owned(),
+        _ => format!(" except for {}", quoted(values)),
+    };
     for (names, meaning) in table {
         let treatment = match meaning {
             Meaning::Alias(own) => format!("Followed as `{own}`."),
@@ -151,7 +156,7 @@ fn names_table(title: &str, table: &[Row]) -> String {
             Meaning::Flag(flag) => format!("Followed as `{flag}`."),
             Meaning::Holds(reason) => format!("Accepted: {reason}."),
             Meaning::Needs(values, reason) => format!("Refused{}: {reason}.", unless(values)),
-            Meaning::Prefers(values, reason) => format!("Not followed, with a warning{}: {reason}.", unless(values)),
+            Meaning::Prefers(values, reason) => format!("Warning{}: {reason}.", unless(values)),
             Meaning::NeedsInProduction(values, reason) => {
                 format!("Refused in production mode, and otherwise a warning{}: {reason}.", unless(values))
             }
