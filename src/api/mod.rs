@@ -20,6 +20,24 @@
 //!    `old_versions` rewrites a request that is older than its handler.
 //!
 //! Begin reading at `Api::call` in `dispatch/mod.rs`. `topics/delete_records.rs` is a short handler.
+//!
+//! # Add a Kafka API
+//!
+//! 1. Describe the request's fields in `src/api/schema/requests.rs`. Each request is checked against this schema before
+//!    it is decoded, which bounds the memory that decoding can allocate. Add the API to `round_trip_of` in
+//!    `src/api/tests/mod.rs`, so that a test compares the schema with the decoder.
+//! 2. Write a handler in the folder of its subject in `src/api/`. It decodes the request and returns a `Reply`. It must
+//!    not block: work that waits goes into `Reply::Later`.
+//! 3. List it in `src/api/catalog.rs` and `src/api/table/mod.rs`, in the order of the API keys. ApiVersions and the
+//!    metrics follow from those. The row needs an authorization rule from `src/api/rules/`, and a case in
+//!    `compat-tests/security/matrix/`.
+//! 4. Mark the row with `.writes()` if the request can add to the log. The row's role selects the error that a follower
+//!    returns. With `.needs_leader()`, a follower forwards the request instead. With `.answered_by_proxy()`, it answers
+//!    under `katomic.proxy`.
+//! 5. If the leader must decide the request, add a variant to `Request` in `src/leader/request/mod.rs`, classify it in
+//!    `src/leader/request/classes.rs`, and handle it in `src/leader/dispatch.rs`.
+//! 6. Add a wire test in `compat-tests/rust/wire/`. Run it against Apache Kafka too, with
+//!    `compat-tests/run.sh rust/wire --target kafka`.
 
 mod catalog;
 pub mod cluster;

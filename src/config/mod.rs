@@ -6,6 +6,35 @@
 //! value.
 //!
 //! Begin reading at `Config::resolve`. The resource limits are in `limits.rs`.
+//!
+//! # Add a setting
+//!
+//! Use Kafka's name if Kafka has the setting. Otherwise start the name with `katomic.`.
+//!
+//! For a broker setting:
+//!
+//! 1. Add a `pub(crate)` field with its default to a part of `Settings` that already has private fields, such as
+//!    `StoreSettings` or `Others`. `Settings` itself is released, and gains no fields.
+//! 2. Add its name and range to `TABLE` in `src/config/settings/mod.rs`, or to that part's own table. If it can change
+//!    without a restart, add it to `Settings::reloaded`.
+//! 3. Add it to `BROKER_SETTINGS` in `src/types/settings/broker_table/mod.rs`, with the description for DescribeConfigs
+//!    and the manual.
+//! 4. For a setting of the leader, add a field to a `#[non_exhaustive]` part of `LeaderSettings`, such as
+//!    `StagingSettings`, and fill it in `src/leader/settings.rs`. Reloads reach it without further code. Pass any other
+//!    setting to its module in `src/server/options/mod.rs`.
+//! 5. If it can be set for the whole cluster at run time, list it in `src/config/cluster.rs`, and look it up in the
+//!    replicated state where it is used, as `LeaderSettings::under` does.
+//! 6. If Kafka or Redpanda has another name for it, add that to `src/types/settings/names/broker.rs`.
+//!
+//! A security setting is listed in `src/config/security/given.rs`, read beside that file, and described in
+//! `docs/reference/security-settings.md`.
+//!
+//! For a topic setting, add a row to `TOPIC_SETTINGS` in `src/types/settings/topic_table.rs`. If an existing field
+//! holds it, read it in `TopicSettings::from_configs` in `src/types/settings/mod.rs`. Otherwise read it into a private
+//! type, as `Topic::tiering` does. If it changes how entries are applied, it needs a feature level, like a new kind of
+//! entry.
+//!
+//! Finally, test its effect as `compat-tests/rust/wire/README.md` shows, and run `scripts/fix.sh --golden`.
 
 pub mod address;
 pub(crate) mod boolean;

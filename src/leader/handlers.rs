@@ -9,6 +9,9 @@
 //! ProduceHandler     ──► OutboxHandler
 //! OutboxHandler      ──► FlushHandler
 //! ```
+//!
+//! A handler returns the changes that other subjects must know of. `follow.rs` delivers those changes at once, so
+//! replies and entries keep their order.
 
 use super::Leader;
 use super::cleanup::expiry::ExpiryHandler;

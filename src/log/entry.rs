@@ -10,6 +10,14 @@
 //! …  records        commands only: the bytes of every batch, in the order of `Command::batches`
 //! ```
 //!
+//! Kind 4 is for deduplicated topics. Its list has, for each batch that has deduplication keys:
+//!
+//! - the batch's number in the command;
+//! - 16 bytes for each offset, which are zero for a record without a key;
+//! - if records were dropped, their offset deltas, and the original batch's CRC and greatest timestamp.
+//!
+//! A wholly dropped batch keeps only its 61-byte header.
+//!
 //! Record bytes are never copied: encoding yields buffers for a vectored write, and decoding yields slices. The WAL
 //! checksums each entry. Even so, damaged bytes never cause a panic here.
 

@@ -1,6 +1,23 @@
 //! Runs seeds, each in a process of its own, and checks the simulator itself: replay, mutants and how much happens.
 //!
 //! A process of its own makes a seed replay exactly, and contains a node that aborts.
+//!
+//! A seed draws its schedule:
+//!
+//! - **2 of 3** have 12 s of short, overlapping faults: power cuts, double crashes, failed syncs, pauses, cut and lossy
+//!   networks, clock jumps, restarts and leader transfers. Afterwards, every request is answered and all replicas
+//!   agree.
+//! - **1 of 3** has one lasting fault: latency, slow syncs, a partial partition, a lost minority, a removed log, a
+//!   reverted disk, a flipped bit, leaders that die in turn, or a sick node. Writes are acknowledged within 10 s
+//!   whenever a majority is connected. An election gets 30 s under latency, and slow syncs add 20 times their duration.
+//! - **In 2 of 13,** a bulk writer joins. Scenarios bound a small write's delay beside it, with limited bandwidth.
+//! - **In 6 of 17,** also of the walks, queue workers release, reject, stall, post twice and die. Each record is
+//!   settled once, with its output or one dead letter, on every replica and in every restore.
+//! - **In 2 of 11,** the backup and a tiered topic use a faulty object store. Restores to several indexes equal the
+//!   state that the cluster had there. No object with content was overwritten.
+//!
+//! A sick node has a hung disk, a full disk or a starved CPU. Bulk writes and reads of old records must go on beside
+//! it. Neither a sick node nor dying leaders may lose a transaction.
 
 use std::io::Write;
 use std::ops::Range;

@@ -1,6 +1,13 @@
 //! Expires idle producer ids, transactional ids and offsets. The leader lists them in an entry, so that replicas agree.
 //!
 //! The lists are only candidates: anything used at or after `idle_since_ms` is kept.
+//!
+//! A transactional id expires after `transactional.id.expiration.ms` without use, unless its transaction can still
+//! commit. A leftover begin marker does not keep the id, or the ids of crashed producers would accumulate.
+//!
+//! From feature level 4 on, an id without an open transaction loses its sequence numbers after
+//! `producer.id.expiration.ms`. Its producer can still retry its last commit, and continue, under TV1 at any sequence.
+//! Ids and sequences expire earlier if their budget is nearly used.
 
 use super::command::{DeletedOffsets, Expire, FeatureLevel};
 use super::groups::{GroupAction, GroupChange};

@@ -2,6 +2,16 @@
 //! references to source files, and the wording of help texts and test names.
 //!
 //! They read the sources as text. An exception is a line in this file, with its reason.
+//!
+//! They and their neighbours check, among others:
+//!
+//! - Inside `log`, `api` and `segments`, no file imports from a higher layer of `layers.txt`. No import cycle spans two
+//!   folders, except between a folder's `mod.rs` and the files below it.
+//! - A production file begins with a `//!` header, and has at most 500 lines before its inline tests.
+//! - A function has at most 70 lines, and a comment at most 120 columns.
+//! - `api`, `leader`, `log` and `segments` each have at most 12 files of their own; the rest are in folders by subject.
+//! - `Leader` has at most 70 methods, and every declared dependency is used.
+//! - Rust files that comments and documents name exist, and only the benchmark tables have dates.
 
 use std::path::{Path, PathBuf};
 

@@ -1,11 +1,67 @@
 //! The format of a log file: a 4 KiB header, then frames, then zeros. All numbers are little-endian.
 //!
-//! `docs/internals/storage.md` describes the format and its crash safety. A test compares that page with this module.
+//! ```text
+//!  0                    4096                                            end          filled          file size limit
+//!  ├─ file header ──────┼─ frame ─┬─ frame ─┬─ frame ────── … ──────────┼─ zeros ──────┼─ nothing ─────┤
+//!                       │ header 48 │ payload │
+//! ```
 //!
 //! Every CRC is CRC-32C. A frame header's CRC is seeded with the file's random salt and the frame's position, so the
 //! old frames of a reused file, and a copy of a frame inside a payload, are invalid. The CRC also covers the previous
 //! frame's CRC, so a frame is accepted only after the frame that it was written after. Each header can still be checked
 //! alone, which recovery needs to find valid frames after a bad one.
+//!
+//! # File header
+//!
+//! | offset | bytes | field | meaning |
+//! |---|---|---|---|
+//! | 0 | 8 | magic | `KATOMWAL` |
+//! | 8 | 4 | version | 1 |
+//! | 12 | 4 | crc | of these 4096 bytes, with this field zero |
+//! | 16 | 16 | cluster_id | a log of another cluster is refused |
+//! | 32 | 8 | sequence | the number in the file's name |
+//! | 40 | 8 | salt | random |
+//! | 48 | 8 | first_index | the index of the next entry when the file was created |
+//! | 56 | 8 | present | which optional fields are set; bits: 1 previous, 2 vote, 4 committed, 8 purged |
+//! | 64 | 8 | previous_index | the last entry stored before this file |
+//! | 72 | 8 | previous_term | its term |
+//! | 80 | 8 | previous_end | where the frames of the previous file end; 0 in file 1 |
+//! | 88 | 4 | previous_crc | header_crc of that file's last frame, or its crc if it has no frame; 0 in file 1 |
+//! | 92 | 4 | reserved | 0 |
+//! | 96 | 8 | purged_index | entries up to this one were purged |
+//! | 104 | 2 | vote_len | bytes of the vote |
+//! | 106 | 2 | committed_len | bytes of the committed marker |
+//! | 108 | 2 | purged_len | bytes of the purged log id |
+//! | 110 | 2 | reserved | 0 |
+//! | 112 | 1024 | vote | opaque: the Raft vote |
+//! | 1136 | 1024 | committed | opaque: the committed marker, which names an entry known to be committed |
+//! | 2160 | 1024 | purged | opaque: the log id of the last purge |
+//! | 3184 | 912 | reserved | 0 |
+//!
+//! The header repeats the vote, the committed marker and the last purge, so that older files can be deleted.
+//!
+//! # Frame
+//!
+//! | offset | bytes | field | meaning |
+//! |---|---|---|---|
+//! | 0 | 4 | magic | `KFRM` |
+//! | 4 | 4 | len | bytes of the payload after this header, at most 160 MiB |
+//! | 8 | 1 | kind | see below |
+//! | 9 | 3 | reserved | 0 |
+//! | 12 | 4 | previous_crc | header_crc of the previous frame; in the first frame, the file header's crc |
+//! | 16 | 8 | term | of an entry, else 0 |
+//! | 24 | 8 | index | depends on the kind |
+//! | 32 | 8 | synced_to | the position up to which this file was synced when the frame was written |
+//! | 40 | 4 | payload_crc | of the payload |
+//! | 44 | 4 | header_crc | of the salt, the frame's position (8 bytes each), and the 44 bytes before this field |
+//!
+//! | kind | name | index | payload |
+//! |---|---|---|---|
+//! | 1 | Entry | of the entry | the entry |
+//! | 2 | Vote | 0 | opaque: the new vote |
+//! | 3 | Committed | 0 | opaque: the new committed marker |
+//! | 4 | Truncate | the first index that is removed | none |
+//! | 5 | Purge | the last index that is purged; it may lie beyond the last entry | opaque: its log id |
 
 use bytes::Bytes;
 

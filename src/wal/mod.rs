@@ -3,9 +3,33 @@
 //! It stores opaque bytes in checksummed frames. The `log` module encodes and decodes the entries. One writer thread
 //! takes all queued operations as a group, writes them, and calls fdatasync once (group commit).
 //!
-//! `docs/internals/storage.md` describes the format, and why a crash loses nothing that was acknowledged.
-//!
 //! Begin reading at `Wal::append`, and then `Writer::run` in `writer.rs`. `recovery.rs` opens the log at a start.
+//! `format.rs` has the layout of a file.
+//!
+//! # Why a crash loses nothing acknowledged
+//!
+//! The log assumes that `fdatasync` is honest, and that a write leaves each of its bytes old or new and changes no
+//! others. It does not assume that unsynced pages reach the disk in order, whole, or at all.
+//!
+//! - **Group commit.** The writer takes all queued appends, votes, truncations and purges, writes them as one group,
+//!   and syncs once. Only then does it report them as done. A group that holds only a committed marker is not synced.
+//! - **Whole blocks.** A group is written in blocks of 4 KiB, with direct I/O where the file system supports it. The
+//!   first block repeats its earlier frames unchanged, and the last is padded with zeros. Whichever sectors reach the
+//!   disk, the earlier frames stay intact.
+//! - **A failed write or sync** stops the log. Every later operation gets the same error, and the sync is never
+//!   retried. Only a write that finds no space is repeated, until there is some.
+//! - **Rolling.** The writer syncs the old file, writes and syncs the new header in a `.wal.tmp` file, renames that,
+//!   and syncs the directory. Only then does it write frames. So every log file has a complete header, and only the
+//!   last can have a torn end. A sealed file must end exactly at the next file's `previous_end`, with its
+//!   `previous_crc`.
+//! - **Deletion.** Files are removed oldest first, after the purge is durable, and the directory is synced after each.
+//!   The log refuses to open if a file number is missing, or if the entries before its first file were neither purged
+//!   nor truncated. Removing one file at a time also keeps other syncs on that disk fast.
+//! - **Reuse.** At most four spare files are kept, and none while the disk has space for fewer than sixteen files. A
+//!   file becomes a spare only when it has no readers, and its new name is durable before it is reused. The old frames
+//!   remain after the new ones, but have another salt.
+//! - **Zero filling.** Another thread writes and syncs zeros ahead of the writer. A lock keeps it from writing below
+//!   the writer's position.
 
 use std::path::PathBuf;
 use std::sync::Arc;

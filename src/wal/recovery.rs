@@ -6,6 +6,12 @@
 //! A bad frame is damage if it is in a sealed file, or below the highest `synced_to` of the last file. Opening then
 //! fails. Any other bad frame starts a torn tail: part of an unsynced group, of which nothing was acknowledged. The
 //! torn tail is overwritten with zeros, including any valid frames in it.
+//!
+//! The start follows the chain of frames up to the first bad one, and then looks for valid frame headers after it, to
+//! find that `synced_to`. It also rewrites the bytes between the highest `synced_to` and the torn tail, because the
+//! kernel marks pages as clean after a failed `fdatasync`. It syncs the file before it appends anything.
+//!
+//! Damage in the very last synced group cannot be distinguished from a torn write.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,6 +2,21 @@
 //! sizes, are computed at each scrape, so that deleted topics and groups disappear. Each file here covers one subject.
 //!
 //! Metrics have Redpanda's names where its dashboards and alerts query them, and `katomic_*` names otherwise.
+//!
+//! # Add a metric
+//!
+//! 1. Record it with the `counter!`, `gauge!` or `histogram!` macro of the `metrics` crate. Start its name with
+//!    `katomic_`, unless Redpanda's dashboards query it under a `redpanda_` name. End the name of a latency histogram
+//!    with `_seconds`, which gives it the latency buckets.
+//! 2. Give it a help text with the matching `describe_` macro in the same file's `describe_metrics`. If the file has no
+//!    such function yet, add one and call it from the module's.
+//! 3. Run `scripts/fix.sh --golden`.
+//!
+//! `leader` and `state` may not use the `metrics` crate. They count in plain fields, which `log` publishes at each
+//! scrape; see `src/log/metrics.rs`.
+//!
+//! Do not use the macros for a metric with a topic or group label, because its series would outlive the topic or group.
+//! Build it from the state at each scrape, as `src/admin/metrics/groups.rs` does.
 
 mod cluster;
 mod family;

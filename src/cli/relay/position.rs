@@ -1,4 +1,8 @@
 //! How far a relay has come. It is the metadata of a group offset, so it commits together with the records.
+//!
+//! The position is JSON with a version. It has the system identifier, the database's OID, the publication's state, and
+//! the *anchor*: the commit LSN and time of the last relayed transaction. The offset's number is the anchor's time in
+//! Unix seconds.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,18 @@
 //! `katomic relay run`: takes the steps that [`decisions`](super::decisions) returns, and starts again after a failure.
+//!
+//! After any failure that is no stop, the relay closes everything and starts again. It repeats no request, because only
+//! the position tells what has committed.
+//!
+//! 1. It waits while the server is a standby, or while `synchronous_standby_names` contains `*`. Commits would then
+//!    wait for the relay.
+//! 2. It reads the position, and waits while another relay has the slot. PostgreSQL releases the slot of a silent relay
+//!    after 60 s.
+//! 3. It starts the stream at the anchor, fences earlier relays, and reads the position again.
+//! 4. The first transaction must be the anchor, by LSN and time. PostgreSQL skips ahead without an error, and a
+//!    restored server uses LSNs again.
+//!
+//! Silence on the stream is no fault: PostgreSQL sends nothing while it decodes other tables. Requests, and bytes that
+//! the other host does not acknowledge, have a deadline of 60 s.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};

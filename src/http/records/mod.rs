@@ -8,6 +8,9 @@
 //!
 //! A request reads this node's replica through a [`Browser`], so `api` checks its rights and its quota. It runs on a
 //! thread of its own with a lower priority, and only two run at once, so that a search does not delay commits.
+//!
+//! `admin` decides who sees records. Segments hold no log index, and entries no offsets. So to show what a commit read
+//! and wrote, each node notes the results of recent commits in a *ring* in memory.
 
 mod cursors;
 mod decoder;

@@ -3,6 +3,10 @@
 //! A request asks the leader where the topic ends (`store`), waits until this node's view has got there (`follow`), and
 //! is decided. Its records are appended only if the topic still ends there. So requests are linearizable and ids are
 //! unique at every node, without an election of the registry's own.
+//!
+//! The registry keeps its state in the topic `_schemas`, so `state` and `leader` parse no schema. Each node with a
+//! listener builds its view from its own replica. Hidden cluster settings record the registry's bound on ids, and
+//! whether it owns the topic.
 
 mod follow;
 mod local;

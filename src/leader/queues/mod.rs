@@ -7,6 +7,9 @@
 //! 2. **Read,** by the caller.
 //! 3. **Acquire** (`acquire`). The fetch locks what is still available, and offsets without records are settled.
 //!
+//! Claims and locks write nothing to the log. A request's acknowledgements are one entry, which leaves settled records
+//! unchanged (`docs/internals/decisions/0013-the-first-settlement-wins.md`).
+//!
 //! This file routes events to a [`ShareHandler`] for one group. `members` and `sessions` handle requests, `acks` ends
 //! locks, `retries` keeps failed records apart, `writes` follows entries, and `timers` runs a group's deadlines.
 

@@ -5,7 +5,10 @@
 //! marker.
 //!
 //! A response that needs no entry first confirms leadership with a quorum. Otherwise a deposed leader could mistake the
-//! commit of a newer transaction for a retry, and report success. See `docs/internals/protocol.md`.
+//! commit of a newer transaction for a retry, and report success.
+//!
+//! A commit entry carries the batches of an in-memory transaction, or the number and checksum of a logged one's steps.
+//! Each replica checks the producer id and epoch, the begin marker or steps, the topic ids and the sequences.
 
 use std::sync::Arc;
 

@@ -6,6 +6,9 @@
 //! becomes its first steps ([`super::replicated`]), and later acknowledgements wait until those are applied.
 //!
 //! A move removes the begin marker or the grant only with its last step.
+//!
+//! One timer begins moves of about 4 MiB, and a step has at most 65,536 deduplication keys, so that the sequencer's
+//! lock is held only briefly. If Raft refuses a step of the move, the leader proposes it again from the standby.
 
 use std::sync::Arc;
 

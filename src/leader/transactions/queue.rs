@@ -1,4 +1,12 @@
 //! Runs the requests of a transactional id in order, and queues those that must wait for a proposal in flight.
+//!
+//! - While an EndTxn or InitProducerId is in flight, the id's other requests queue behind it, and the transaction
+//!   cannot time out. EndTxn and InitProducerId themselves wait for a begin marker or steps in flight.
+//! - A retry of the EndTxn in flight shares its result, because kafkajs does not retry CONCURRENT_TRANSACTIONS. If
+//!   another request is queued ahead of the retry, it waits instead, because it could be the end of the next TV1
+//!   transaction.
+//! - A proposal that exceeds `katomic.proposal.timeout.ms` may still commit, so it is never proposed again. Until its
+//!   result is known or the term ends, the id's requests get NOT_COORDINATOR, or REQUEST_TIMED_OUT for Produce.
 
 use std::sync::Arc;
 

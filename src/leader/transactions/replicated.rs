@@ -8,6 +8,9 @@
 //! leader could commit the transaction without that batch.
 //!
 //! A new leader resumes every stage in the log, regardless of its own `katomic.txn.staging`.
+//!
+//! Up to eight steps are in flight, or one during a move to the log and at feature level 0. Steps are numbered, so
+//! replicas refuse all that follow a lost one.
 
 use std::sync::Arc;
 

@@ -5,6 +5,17 @@
 //! some clients reset their sequences after a failed Produce and then commit. For the same reason a staged batch
 //! never gets UNKNOWN_PRODUCER_ID or OUT_OF_ORDER_SEQUENCE_NUMBER. The exception is a transaction over the
 //! size limit: its Produce is refused too, so that the client stops sending.
+//!
+//! The first of these requests opens the transaction and starts its timeout. A transaction is TV1 once it has seen
+//! either Add request, Produce up to v11, or TxnOffsetCommit up to v4. Topics are staged by id, so a topic that is
+//! deleted and recreated fails the commit.
+//!
+//! A Produce with an earlier epoch or producer id gets INVALID_PRODUCER_EPOCH, and with an unknown or expired one
+//! INVALID_PRODUCER_ID_MAPPING.
+//!
+//! The base offset of a staged batch is −1 for Java, franz-go, kafka-python and kafkajs. Other clients add each
+//! record's index to it and would report plausible but wrong offsets, so they get minus the record count. Kafka Streams
+//! and Kafka Connect get a lower bound instead.
 
 use std::sync::Arc;
 

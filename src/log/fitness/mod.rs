@@ -4,6 +4,15 @@
 //! [decides](decision) from those and from the voters' [history] who leads next, and whether it hands over.
 //! Nothing here calls the disk or takes a lock that is held
 //! during such a call, so a node whose disk hangs still reports.
+//!
+//! - **Overload is not sickness.** A leader does more work than a follower, so each successor would become unfit in
+//!   turn. A successor that gets its predecessor's cause therefore stays. That applies only to a slow disk and to the
+//!   CPU. A hung or full disk would stop producers for the whole wait, and load does not explain it, because followers
+//!   write the same bytes.
+//! - **No step waits for the sick disk.** Raft stores a new leader's vote before it goes on, so on a hung disk it stops
+//!   there. The node therefore also takes the leader and the term from the heartbeats that arrive. It answers them with
+//!   its report only, and promises nothing.
+//! - **A preferred rack is the same mechanism** with a lower rank.
 
 pub(super) mod decision;
 pub(super) mod followers;

@@ -13,6 +13,16 @@
 //! its calls and logs why, instead of failing to decode entries.
 //!
 //! The form of the hello is fixed for all versions. Later versions may append fields to the capabilities.
+//!
+//! The hello also names both nodes, the cluster and the data directory. The capabilities are postcard varints: the
+//! sender's `version_max`, and its `supported`, `allowed` (`katomic.feature.level.max`) and `current` feature levels. A
+//! connection is refused if one side's `supported` is below the other's `current`. The first release counts as level 0.
+//! Before it raises the level, the leader reconnects to every member, in case a build has changed.
+//!
+//! A node without a cluster attaches two flags to its identity: whether it lacks an id, and whether it has asked to
+//! join. The first release ignores them, and reads a missing id as 0. If a request to join carries the first message of
+//! SCRAM, the leader asks for the node's identity with a challenge. The node then sends its proof in place of the
+//! flags.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};

@@ -3,6 +3,10 @@
 //! openraft answers a heartbeat only when all earlier entries are synced, so slow disks on the followers would cost the
 //! leader its lease. A heartbeat acknowledges no entry. It only needs the promise not to vote, which holds once Raft
 //! has seen the heartbeat and the leader's vote is on disk.
+//!
+//! A follower appends its fitness to each heartbeat response, as postcard (`Report` in `log/fitness/mod.rs`). If its
+//! disk stalls and Raft does not respond, it sends the report alone, as a frame of kind 14. Earlier releases ignore the
+//! appended bytes, take kind 14 for a failed heartbeat, and count as having free space.
 
 use std::io;
 use std::sync::{Arc, OnceLock};

@@ -9,9 +9,10 @@
 //! overrides. [`catch_up`], `repair` and `cross_check` are the protocols that keep replicas equal, besides Raft.
 //!
 //! - Appends are pipelined on their own connection, with a limit in bytes. Heartbeats use a second connection, so they
-//!   never wait behind data. Votes and leadership transfers use a third.
+//!   never wait behind data. Votes and leadership transfers use a third, and checkpoints and the standby have their
+//!   own. Up to 16 MiB of entries are unacknowledged.
 //! - Every call has a deadline. A stream that waits longer than [`ANSWER_WITHIN`] for a response is reopened with a
-//!   longer deadline, in case the peer's disk is slow.
+//!   deadline that doubles up to 10 s, in case the peer's disk is slow.
 //! - Each heartbeat lists the in-sync voters, so that every node can report them to its clients. Their order is
 //!   that in which they stand for election if the leader fails.
 

@@ -9,6 +9,12 @@
 //!   [`run_woken`]. So progress never depends on a call of that function.
 //! - Every wakeup is followed by a poll that starts after it, either inline or by the home.
 //! - One thread polls a task at a time. Only the home waits for its lock. Other threads leave the task to the home.
+//!
+//! Raft's runtime still schedules a task:
+//!
+//! - for timers and sockets, and when another thread is already polling it;
+//! - after the calling thread has made 16 polls in a row;
+//! - when one sync covers more than 16 entries, so that applying them overlaps the next sync.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

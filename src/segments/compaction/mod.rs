@@ -10,6 +10,24 @@
 //! - The manifest lists unfinished compactions, so they resume after a restart.
 //! - At a damaged segment the compaction stays pending until the segment is repaired (`repair/`). On a full disk it
 //!   waits. Any other write error stops the node.
+//!
+//! Three rules usually keep the files identical:
+//!
+//! - **Only an entry merges segments,** and names their offsets. It does so only where retention does not move the log
+//!   start, or the files would depend on which of the two ran first.
+//! - **Neither memory nor a restart affects the result.** When the map of keys is full, the same compaction makes
+//!   another pass.
+//! - **A segment keeps its end offset,** whichever records remain.
+//!
+//! Other details differ from Kafka:
+//!
+//! - **Tombstones** stay for `delete.retention.ms` after their first compaction. That time is stored for the segment,
+//!   not in the batch (KIP-534), because all batches of a segment are first compacted together.
+//! - **No empty batches are kept.** Kafka needs them to recover producer sequences and offsets, which are replicated
+//!   state in Katomic.
+//! - **A compacted segment gets a new file name,** `<base offset>.<entry index>.log`. The old and the new manifest each
+//!   find their own files, so a power cut needs no repair. The manifest has the file's checksum, so a node that catches
+//!   up can tell different files of the same name apart.
 
 mod pass;
 mod rewrite;

@@ -4,6 +4,10 @@
 //! A list is the magic `KATOREFS`, the format and a CRC-32C of the rest (4 bytes each, little-endian), and [`List`] in
 //! the postcard encoding. Changed lists are durable before the manifest that needs them. After a crash a list can
 //! therefore have references that the manifest does not cover, and loading drops those.
+//!
+//! A list has the log's file size limit, and for each hole the segment, its range there, and its position in the log
+//! file. A checkpoint also makes the hard links durable before its manifest. The log never reuses a file that has a
+//! second hard link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,14 +1,26 @@
 //! What is known of the disk's free space, and what it is kept for. Nothing here calls the disk, which may hang.
 //!
-//! As the free space falls, it passes these levels. Each is raised by the size of a large manifest, because deleted
-//! files go only after the next one is written.
+//! As the free space falls, it passes these levels. Deleted files go only after the next manifest is written, so if
+//! that exceeds 8 MiB, the excess is added to the fixed sizes.
 //!
-//! | level | below it |
-//! |---|---|
-//! | `full` | The disk counts as full, and a leader refuses records. |
-//! | `groups` | A leader also refuses offset commits and joins. |
-//! | `records` | A follower takes no records. The space above it is for those that were on their way. |
-//! | `entries` | A follower takes no entries at all. |
+//! - `full` is `katomic.disk.free.bytes.min`, at least 64 MiB. Below it, the disk counts as full. A leader refuses
+//!   records if its own disk is full, or if no majority of the voters has room.
+//! - `groups` is half of that setting, at least 64 MiB. Below it, a leader also refuses offset commits and joins, and a
+//!   follower fetches no segments with a checkpoint.
+//! - `records` is half of that setting, at least 32 MiB. Below it, a follower takes no entries with records, however
+//!   small. The space above it is for those that were on their way.
+//! - `entries` is the next manifest and 1 MiB. Below it, a follower takes no entries at all.
+//! - Without space for one write, the log and the segment writer wait. A checkpoint fails, and leaves no file.
+//!
+//! Followers report their free space with each heartbeat. The leader also keeps room for the open transactions, which a
+//! commit or a handover must write.
+//!
+//! Within 64 MiB of a full disk, a node frees what it can:
+//!
+//! - It takes a checkpoint every 5 s, and keeps old log files only for the backup and for followers that are reading
+//!   them. A full disk keeps none.
+//! - It shortens each file in `@linked` that is at least 2 % unused, by copying its last 4 MiB into the segments, step
+//!   by step.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

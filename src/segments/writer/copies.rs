@@ -3,6 +3,14 @@
 //! A copy proceeds in slices between the writer's other jobs. Later batches of the same partition wait behind it in
 //! memory, where they can be read. A job that depends on a partition's files waits for that partition's copies, so the
 //! files are the same as if every batch had been written in log order. A manifest never contains half a copy.
+//!
+//! Until the copy ends:
+//!
+//! - Later writes to those partitions stay in memory, and count against `katomic.segment.unwritten.bytes.max`.
+//! - A checkpoint is postponed by up to one interval, and then waits for the copy, as a clean shutdown does. A crash
+//!   repeats the copy.
+//!
+//! The first checkpoint after the copy or an abort removes the hidden partition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

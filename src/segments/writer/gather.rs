@@ -3,6 +3,9 @@
 //! The Raft log has made a batch durable and the tail serves it, so it may be written late. A round writes the
 //! partitions that have gathered much, and a few of those that have waited longest. A job that needs a partition's
 //! files writes that partition first.
+//!
+//! Every 50 ms, a round writes the partitions that have 128 KiB, and the eight that have waited longest. A batch waits
+//! at most until 64 MiB have followed it, or until a checkpoint.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;

@@ -2,6 +2,11 @@
 //!
 //! All of them use a [`Session`], which holds the connections, detects timeouts, and retries a request until it gets a
 //! final response. The other modules implement the individual clients.
+//!
+//! The clients produce, run transactions, commit offsets, send atomic writes, and retry as real clients do. They also
+//! abort commits whose responses they have missed, and some behave like librdkafka. Half of the transactions go to a
+//! topic in send order, which changes its order while they are open. Two clients submit the entries of a link, many of
+//! them repeated or late.
 
 pub mod admin;
 pub mod atomic;

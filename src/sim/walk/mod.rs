@@ -3,6 +3,27 @@
 //!
 //! This folder knows nothing of the product. `sim/operator/` plays it on simulated nodes, and the wire tests on real
 //! processes. A new feature adds its operations to `steps.rs`, and what they may cost to `model.rs`.
+//!
+//! A model knows from the steps alone which records may be deleted, evicted or lost. At the end, each node as leader,
+//! and a restore, must have all other records. Health must name those that the store has lost. Then the store is taken
+//! away, and each disk must have what was never allowed to leave it.
+//!
+//! **In the simulator,** one walk in five ends by preferring a rack, first with handovers turned off. Another ends
+//! while the cluster holds *ballast*: megabytes in a few entries. Fixed walks do this on five nodes. The last step is
+//! then one of these:
+//!
+//! - It replaces a dead node or brings one back, with little bandwidth. No step of the manual may pause writes for more
+//!   than 2 s.
+//! - It fills disks of different sizes, and a deletion must empty them.
+//!
+//! **On real processes,** these steps have no ballast, limits or timing, but there are more clients:
+//!
+//! - An idempotent producer, a transactional one and a group member live through every step, and a bulk producer sends
+//!   a burst after each. Producers and a member of the link's source join them after a promotion. Each group must read
+//!   exactly the acknowledged records, once each.
+//! - Queue workers, some of which crash, must lose no job, and give one dead letter for each rejection.
+//! - The walk also registers schemas, and checks the status page, a reader of `__consumer_offsets`, and readers that
+//!   follow redirects.
 
 mod ballast;
 mod checks;

@@ -2,6 +2,48 @@
 //!
 //! The leader raises the level by an entry once every member can read the new kinds. It never goes down. Until then
 //! the leader proposes only what the oldest member understands, so a cluster upgrades node by node.
+//!
+//! # What the levels add to the stored formats
+//!
+//! `docs/internals/storage.md` lists the versions of the formats.
+//!
+//! From level 1 on, segments can have holes, and a logged transaction's later entries need not name its first. A
+//! mirror's segments may hold fillers.
+//!
+//! Two fields need no new version, because the first release ignores them. One is `log_started` in `node.json`. The
+//! other is the log's running hash, which follows the membership in the manifest as three postcard varints: the first
+//! index, the hash, and the time of the last command.
+//!
+//! Some values are stored as cluster-wide broker settings, which every release replicates. `katomic.node.id.next` is
+//! the lowest node id above those of all removed members. From level 1 on, `katomic.leader.default.NAME` holds the
+//! leader's default for the topic setting `NAME`.
+//!
+//! From level 1 on, a frame can exceed the first release's 64 MiB.
+//!
+//! From level 3 on, a topic's settings include hidden names that begin with `katomic.declared.`: its replication
+//! factor, a checksum of its last reassignment, and Redpanda's spellings `none` and `-1`.
+//!
+//! From level 4 on, the entry that adds a partition also creates its queues, and the entry that raises the level
+//! creates the missing ones. A `Compact` entry, or an unfinished compaction in the manifest, stands for a merge if its
+//! field for `delete.retention.ms` holds −2⁶³ plus the first offset.
+//!
+//! From level 5 on, a full follower's manifest can list an empty segment beyond its partition's end.
+//!
+//! # Add a kind of entry
+//!
+//! 1. Append a variant to `Command` in `src/state/command/mod.rs`. Never reorder the variants or change a released one:
+//!    the log stores their numbers and fields.
+//! 2. Assign its level in `Command::feature_level` in `src/state/command/feature_level.rs`. If `FeatureLevel::LATEST`
+//!    has been released, add a new level, and raise the default of `katomic.feature.level.max`.
+//! 3. Handle it in `Machine::apply` in `src/state/mod.rs`. Applying must be deterministic, and cannot fail or wait. A
+//!    command that must not take effect changes nothing, and has a refusal as its outcome.
+//! 4. Add it to the matches in `src/state/command/batch.rs`, which list the record batches that a command carries.
+//! 5. If it adds replicated state, add a checkpoint format in `src/state/snapshot/mod.rs`. Write that format only from
+//!    the new level on.
+//! 6. Propose it from `leader`, and only when the cluster has reached its level. Keep the old behaviour below that
+//!    level.
+//! 7. Add golden scripts, and describe the new formats in their modules' headers and in `docs/internals/storage.md`.
+//!    Run the stage `upgrade`.
 
 use std::fmt;
 

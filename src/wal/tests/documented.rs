@@ -1,15 +1,33 @@
-//! Checks `docs/internals/storage.md` against the constants in `format.rs` and against a dumped file.
+//! Checks the header of `format.rs` against its constants, and the dump of a sample file.
 
 use super::*;
 use crate::wal::format::*;
 
-const PAGE: &str = include_str!("../../../docs/internals/storage.md");
+const SOURCE: &str = include_str!("../format.rs");
+const MANUAL: &str = include_str!("../../../docs/internals/storage.md");
+
+/// What `katomic dump` prints for [`sample`].
+const DUMPED: &str = "\
+file 3 cluster 30313233343536373839616263646566 salt 0102030405060708 first_index 41 previous 40@6 \
+    previous_end 9000 previous_crc c0ffee00 vote 6120766f7465 committed 3430 purged 7 374032
+4096 entry 41@6 synced_to 4096 len 42 746865206279746573206f6620616e20656e7472792c206d6f7265207468616e…
+4186 vote synced_to 4186 len 12 616e6f7468657220766f7465
+4246 truncate from 41 synced_to 4186 len 0
+4294 purge to 40 synced_to 4186 len 4 34304036
+4346 committed synced_to 4186 len 2 3431
+4396 end
+";
+
+fn header() -> impl Iterator<Item = &'static str> {
+    SOURCE.lines().map_while(|line| line.strip_prefix("//!")).map(str::trim)
+}
 
 /// Rows of the tables under a heading: trimmed cells, without the head.
 fn rows(heading: &str) -> Vec<Vec<&'static str>> {
-    let section = PAGE.split(&format!("\n## {heading}\n")).nth(1).unwrap().split("\n## ").next().unwrap();
-    section
-        .lines()
+    header()
+        .skip_while(|line| line.strip_prefix("# ") != Some(heading))
+        .skip(1)
+        .take_while(|line| !line.starts_with("# "))
         .filter(|line| line.starts_with("| ") && line.as_bytes()[2].is_ascii_digit())
         .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
         .collect()
@@ -40,9 +58,11 @@ fn the_documented_wal_header_fields_match_the_code() {
     let code: Vec<_> =
         [Entry, Vote, Committed, Truncate, Purge].iter().map(|k| format!("{} {k:?}", *k as u8)).collect();
     assert_eq!(kinds, code);
-    assert!(PAGE.contains(std::str::from_utf8(&FILE_MAGIC).unwrap()) && PAGE.contains(&file_name(1)));
-    assert!(PAGE.contains(std::str::from_utf8(&FRAME_MAGIC).unwrap()));
-    assert!(PAGE.contains(&format!("at most {} MiB", PAYLOAD_BYTES_MAX >> 20)));
+    assert!(MANUAL.contains(&file_name(1)));
+    let is_mentioned = |text: &str| header().any(|line| line.contains(text));
+    assert!(is_mentioned(std::str::from_utf8(&FILE_MAGIC).unwrap()));
+    assert!(is_mentioned(std::str::from_utf8(&FRAME_MAGIC).unwrap()));
+    assert!(is_mentioned(&format!("at most {} MiB", PAYLOAD_BYTES_MAX >> 20)));
 }
 
 /// A file with one frame of each kind, and its bytes.
@@ -90,13 +110,10 @@ fn sample() -> (FaultyDisk, PathBuf, Vec<u8>) {
 }
 
 #[test]
-fn the_documented_wal_sample_matches_its_dump() {
+fn the_wal_sample_keeps_its_bytes_and_its_dump() {
     let (disk, path, bytes) = sample();
-    let dumped = dump(&disk, &path).unwrap().to_string();
-    let shown = PAGE.split("```sample\n").nth(1).unwrap().split("```").next().unwrap();
-    assert_eq!(dumped, shown);
-    let crc = format!("CRC-32C of its bytes: `{:08x}`", crc32c::crc32c(&bytes));
-    assert!(PAGE.contains(&crc), "{crc}");
+    assert_eq!(dump(&disk, &path).unwrap().to_string(), DUMPED);
+    assert_eq!(crc32c::crc32c(&bytes), 0x0460_380f);
 }
 
 #[test]

@@ -12,6 +12,13 @@
 //! - A fetch never waits for another consumer's commit. If two connections fetch as one [`Client`], neither is held.
 //! - Responses leave a connection in order, so any request behind a held fetch ends the hold. A client that commits on
 //!   its fetch connection is never held.
+//!
+//! Which fetches are held:
+//!
+//! - A fetch is held only if its client works in *lockstep*: for eight rounds, it has read nothing before its commit
+//!   returned. Every 64th round is not held, to check that again.
+//! - A client is identified by its address, principal and `client.id`. Consumers that share all three are never held.
+//! - A fetch is not held after a response of more than 128 KiB, so a worker with a backlog still prefetches.
 
 mod rounds;
 #[cfg(test)]

@@ -3,6 +3,17 @@
 //! A [`Progress`] lasts for one attempt. The caller gives it each [`Event`] with the time, and takes the returned
 //! [`Step`]s in order. If a step fails, the caller drops it and starts again from the stored position. Only a
 //! [`Caution`] outlasts an attempt. The scripts in `golden` show each rule.
+//!
+//! The relay commits whole database transactions when the stream pauses, or when 1 MiB waits. A larger one goes alone,
+//! in pieces of one Kafka transaction. Its timeout is 60 s. After a transaction has failed at an age of 30 s or more,
+//! the timeout is 15 minutes.
+//!
+//! After 5 s without a transaction, the relay writes a *marker* with `pg_logical_emit_message`. That becomes the
+//! anchor, so an idle table holds no log. The relay confirms an anchor to the slot only after another commit that began
+//! at least 5 s later. So the slot can refill the last seconds that Katomic's backup lacks.
+//!
+//! After a refused batch, the relay commits one database transaction at a time, and halves batches that are too large.
+//! So it stops only at a transaction that cannot be stored by itself.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -6,6 +6,21 @@
 //!
 //! Sequences wrap, so they are compared as distances from the *anchor*, the next sequence after those committed in this
 //! epoch.
+//!
+//! These rules hold in commit order:
+//!
+//! - A transactional Produce never gets OUT_OF_ORDER_SEQUENCE_NUMBER or UNKNOWN_PRODUCER_ID. After those errors some
+//!   clients restart their sequences and commit the rest.
+//! - A batch behind one that its connection has refused for a transient reason gets the retriable NOT_ENOUGH_REPLICAS.
+//!   librdkafka would take its acknowledgement for that of the refused batch too.
+//! - At each partition, a transaction continues after the last committed sequence of its epoch, or starts at 0 if there
+//!   is none. That holds even if the client changes from TV1 to TV2 within the epoch, as franz-go does.
+//! - After a TV1 abort, a client may rewind or carry on. The next transaction may therefore start anywhere within the
+//!   aborted sequences, or right after them. Its batches are new data, even where they reuse sequence numbers.
+//!
+//! In send order the last two rules hold too. But each replica checks a batch when it applies its step, as for an
+//! idempotent producer. OUT_OF_ORDER_SEQUENCE_NUMBER is safe here, because no acknowledged batch can be lost. A
+//! transaction works on a copy of its producer's sequences, which only a commit writes back.
 
 use crate::state::Machine;
 use crate::state::command::Batch;

@@ -7,6 +7,16 @@
 //!
 //! Both begin on a bulk connection, and only from the feature level that has the standby. A frame that is refused
 //! closes its connection, and the leader begins again with a copy.
+//!
+//! These frames exist from feature level 5 on. `log/standby/stages.rs` has the layout of their messages.
+//!
+//! | kind | meaning | body |
+//! |---|---|---|
+//! | 9 | a whole standby, which begins a stream or answers 12 | the term, the last number, the stages' messages |
+//! | 10 | changes | the term, the previous number, the next messages |
+//! | 11 | acknowledges 9 or 10 | the last number |
+//! | 12 | asks for a standby | its term, and 0 |
+//! | 13 | the node lacks that standby | none |
 
 mod collect;
 pub(super) mod serve;

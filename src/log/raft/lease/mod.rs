@@ -4,6 +4,21 @@
 //! also after a restart. So once a quorum has accepted a request, no other node can be elected within that time of its
 //! *sending*. The lease lasts three quarters of that time, to allow for clock drift.
 //!
+//! The sequencer checks the lease after it decides a request, and before it replies.
+//!
+//! - If the lease has lapsed, the reply is held and a heartbeat is sent, so the reply usually leaves one round trip
+//!   later.
+//! - If no quorum has answered for 1.6 s, waiting and new requests are refused, and Metadata names no leader. Proposed
+//!   entries may still commit. Open transactions are kept, in case the quorum returns in the same term.
+//! - If an EndTxn needs no entry, because it is a retry or is refused, the reply waits until a quorum accepts a request
+//!   that was sent after the decision, even under a lease.
+//! - A reply that reports an applied entry needs no lease, because it is true under any leader.
+//!
+//! If the leader's connection has closed, the followers stand for election once their promise has ended, in the order
+//! of the leader's ranking. They do not check that the process is dead, because the pre-vote fails while a majority
+//! hears the leader. A restarted node neither votes nor starts an election for [`PROMISE_MS`], unless the leader asked
+//! for the election.
+//!
 //! openraft's metrics are not used for this, for two reasons. Their clock stops while the machine is suspended. And
 //! openraft's `InflightAppendQueue` counts a request without entries as accepted together with the entries before it,
 //! at its own later time, although the follower may never have received it. Here a response counts only for its own

@@ -3,9 +3,25 @@
 //! TCP shares bandwidth unevenly. Commits follow the faster voter, so the slower one would fall behind without limit,
 //! and writes would wait for it once the faster one fails.
 //!
+//! Two rules keep it within about a second:
+//!
+//! - Without small writers, the window is half a second of the mean commit rate, and at least the usual window.
+//! - Bulk is held while a voter is between 0.5 and 2 s behind, and is losing ground. Without the first rule, the bulk
+//!   that is already in the log would put it seconds further behind.
+//!
 //! A voter that is slow by itself must not set the pace. The hold shows which kind it is: once the others have all
 //! bulk, a starved voter gets their share too, and a slow one gets no faster. A hold begins only at an acknowledgement,
 //! so a dead or hung voter causes none.
+//!
+//! In detail:
+//!
+//! - A hold ends after 0.4 s without an acknowledgement, once no bulk is in flight.
+//! - A learner, and a voter that is unfit or out of sync, is left out.
+//! - A voter with slow syncs has no backlog: each sync covers all that arrived before it.
+//! - If a voter gets less than 65 % of its earlier rate plus the commit rate during a hold, it is ignored for 1 s, and
+//!   for up to a minute if that repeats.
+//!
+//! An append to a follower has about 512 KiB at most, so that its acknowledgements show its rate.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

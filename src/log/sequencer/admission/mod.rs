@@ -6,6 +6,17 @@
 //! - A *small* writer has had little pending lately, or writes far less than the heaviest. It does not wait.
 //! - The others are *bulk*. They take turns by bytes. While there is a small writer, they share the [`Window`].
 //! - In a cluster, bulk has at most half a second in flight, and waits for starved [`Followers`].
+//!
+//! Around the queue:
+//!
+//! - A queued request is decoded and validated already, so it enters without delay.
+//! - A large Produce for several partitions enters in pieces. As in Kafka, only a transaction is atomic across
+//!   partitions.
+//! - The wait does not count towards the client's timeouts on the leader.
+//! - An abort or InitProducerId closes that producer's other connections if they have queued requests. A commit lets
+//!   them in first. So no record joins a later transaction, or a later batch of a fused worker.
+//! - A lagging segment writer holds bulk first. Small requests have a reserve of a 64th beyond
+//!   `queued.max.request.bytes`.
 
 mod followers;
 #[cfg(test)]

@@ -1,6 +1,12 @@
 //! Measures the log's bandwidth and its unloaded round, and derives how many bytes of bulk may be in flight.
 //!
 //! Both come from committed entries, so they are those of the fastest majority. A slow follower changes neither.
+//!
+//! The *window* limits the bulk bytes in the log. It is the highest recent commit rate, times a few commit latencies of
+//! an idle log. If bulk never pauses, the leader holds it about once a second to measure that latency.
+//!
+//! A window enters the log gradually, over one latency. Otherwise its entries would commit together, and the network
+//! and the disk would idle in turns.
 
 /// The smallest window. It is 2 ms at 1 Gbit/s.
 pub(super) const WINDOW_BYTES_MIN: u64 = 256 << 10;

@@ -4,6 +4,13 @@
 //!   that the current manifest lists, and a restart truncates the file to its old length.
 //! - Segments that the checkpoint no longer has are dropped (`writer/obsolete.rs`). Their space returns with this
 //!   node's next checkpoint, so the transfer fails until then.
+//!
+//! The node also evicts the segments that the leader has evicted, if it finds them in the store. From feature level 5
+//! on, it can remove a partition's active segment too. An empty segment then marks where the other replicas begin their
+//! next one, and the follower skips the batches before it.
+//!
+//! This is safe because the checkpoint is committed. The follower keeps its vote, its log, its state and all other
+//! records.
 
 use std::collections::BTreeMap;
 use std::io;
