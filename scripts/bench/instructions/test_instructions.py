@@ -1,8 +1,10 @@
 """Runs nodes under callgrind, and compares their instructions per operation with the stored counts.
 
-A single node gets one request at a time, so it does the same work however fast the machine is. Timers and thread
-switches add a little to that, so the lowest count of several trials is taken. In a cluster, ten producers share syncs
-and messages as their timing allows, so those counts have a wider bound.
+A node gets one request at a time, so it does the same work however fast the machine is. Timers and thread switches add
+a little to that, so the lowest count of several trials is taken. A cluster has more of both, and so a wider bound.
+
+Concurrent producers share messages as their timing allows, so their instructions vary too much. What they share is
+counted in appends instead.
 """
 
 import json
@@ -13,6 +15,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import lockstep
 from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import Cluster, Node, run
 from harness.batches import batch_of_one
@@ -21,7 +24,7 @@ from pytest import approx, mark
 
 EXPECTED = Path(__file__).with_name("expected.json")
 BOUND, CLUSTER_BOUND = 0.05, 0.10
-TRIALS, WRITES = 6, 150
+TRIALS, WRITES, COMMITS = 6, 150, 60
 # The fetches read all that the produce trials wrote.
 OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
 OPERATIONS |= {"fetch_small_batches": 100, "fetch_small_batches_from_file": 100}
@@ -39,6 +42,8 @@ SETTINGS = [
     "katomic.raft.heartbeat.interval.ms=250",
     "katomic.raft.election.timeout.ms=1000",
 ]
+# Callgrind slows a node so much that it would be unfit to lead. It also stalls the node while it translates new code.
+IN_A_CLUSTER = ["katomic.leader.handover.enable=false", "katomic.raft.election.timeout.ms=4000"]
 
 
 class Client:
@@ -129,6 +134,16 @@ def start(case, *settings: str) -> Node:
     return node
 
 
+def start_with_producers(cluster: Cluster, count: int) -> list[lockstep.Producer]:
+    """The first node leads."""
+    cluster.start().transfer(cluster.nodes[0])
+    cluster.await_standby()
+    topics = ["invoices", "shipments", "mails"]
+    cluster.cli("topic", "create", *topics, "--partitions", 1)
+    connections = [cluster.case.enter_context(to_node(cluster.nodes[0], tls=False)) for _ in range(count)]
+    return [lockstep.Producer(it, f"counted-{number}", topics, VALUE) for number, it in enumerate(connections)]
+
+
 def control(node: Node, command: str) -> None:
     run("vgdb", f"--vgdb-prefix={node.case.home}/vgdb", f"--pid={node.pid}", command)
 
@@ -174,8 +189,8 @@ def compare(counts: dict[str, int], bound: float, update: str) -> None:
     "instructions",
     update="no",
     shows="Under callgrind, a produce, a transaction and three kinds of fetch stay within 5 % of their counts. Other "
-    "load adds up to 10 %. The transactions of ten producers stay within 10 %, on a leader and on a "
-    "follower. --size update=yes stores new counts.",
+    "load adds up to 10 %. A transaction stays within 10 % on a leader and on a follower, and ten commits share "
+    "their appends. --size update=yes stores new counts.",
 )
 @mark.extended
 @mark.alone
@@ -206,25 +221,49 @@ def test_the_counts_of_fetches_of_small_batches_are_near_the_stored_ones(case, s
 @mark.alone
 @mark.profile("release")
 @mark.needs("valgrind")
-def test_the_counts_of_ten_producers_are_near_the_stored_ones(case, size):
-    # Callgrind slows a node so much that it would be unfit to lead.
-    cluster = Cluster(case, settings=[*SETTINGS, "katomic.leader.handover.enable=false"])
-    counted = dict(zip(("ten_producers_leader", "ten_producers_follower"), cluster.nodes, strict=False))
+def test_the_counts_of_a_transaction_in_a_cluster_are_near_the_stored_ones(case, size):
+    cluster = Cluster(case, settings=[*SETTINGS, *IN_A_CLUSTER])
+    counted = dict(zip(("transaction_on_a_leader", "transaction_on_a_follower"), cluster.nodes, strict=False))
     under_callgrind(case, list(counted.values()))
-    cluster.start().transfer(cluster.nodes[0])
-    cluster.await_standby()
+    producers = start_with_producers(cluster, 1)
 
     def trial() -> dict[str, int]:
         for node in counted.values():
             control(node, "zero")
-        sizes = "--clients", 10, "--seconds", 8, "--warmup", 0
-        report = json.loads(cluster.cli("bench", "--transactions", *sizes, "-J"))
-        return {name: dump(node)[0] // report["brokers"][0]["committed"] for name, node in counted.items()}
+        for _ in range(COMMITS):
+            lockstep.commit_together(producers)
+            # Without a next write, the leader announces a commit after 10 ms. Whether that happens must not vary.
+            time.sleep(0.03)
+        return {name: dump(node)[0] // COMMITS for name, node in counted.items()}
 
-    trials = [trial() for _ in range(3)]
+    trials = [trial() for _ in range(TRIALS)]
     print(trials)
     assert cluster.leader() is cluster.nodes[0]
     compare({name: min(counts[name] for counts in trials) for name in counted}, CLUSTER_BOUND, size.update)
+
+
+@mark.stage("instructions", update="no")
+@mark.extended
+@mark.profile("release")
+@mark.needs("cc")
+def test_the_commits_that_arrive_during_a_sync_share_one_append_on_the_leader_and_a_follower(case):
+    cluster = Cluster(case, settings=[*SETTINGS, *IN_A_CLUSTER])
+    run("cc", "-O2", "-shared", "-fPIC", Path(__file__).parents[1] / "slow_sync.c", "-o", "slow_sync.so")
+    for node in cluster.nodes:
+        node.variables = {"LD_PRELOAD": str(case.home / "slow_sync.so"), "SLOW_SYNC_MICROS": "100000"}
+    producers = start_with_producers(cluster, 10)
+
+    def appends() -> list[float]:
+        time.sleep(0.3)
+        return [node.metric("katomic_aggregator_batch_requests_count") for node in cluster.nodes[:2]]
+
+    def trial() -> float:
+        before = appends()
+        lockstep.commit_together(producers)
+        return max(now - earlier for now, earlier in zip(appends(), before, strict=True))
+
+    # The first commit begins a sync alone. A producer's first transactions are logged, and take more entries.
+    assert 1 <= min(trial() for _ in range(8)) <= 2
 
 
 @mark.stage(
