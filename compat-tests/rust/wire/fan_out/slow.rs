@@ -57,7 +57,9 @@ fn a_thousand_slow_readers_of_small_batches_stay_within_the_limits_on_memory_and
 
     let mut prompt = broker.connect();
     prompt.send(&request, 12);
-    for mut reader in std::iter::once(prompt).chain(sockets.into_iter().map(Client::over)) {
+    // The first responses come from files, and the later ones hold the memory. Until that is free again, the node
+    // closes readers that stall.
+    for mut reader in std::iter::once(prompt).chain(sockets.into_iter().rev().map(Client::over)) {
         let parts = records_of_next(&mut reader);
         assert!(parts.iter().any(|part| !part.is_empty()), "every response has at least one batch");
         assert!(parts.iter().zip(&whole).all(|(part, whole)| whole.starts_with(part)), "other records have arrived");
