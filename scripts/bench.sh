@@ -3,6 +3,7 @@
 # usage: scripts/bench.sh [--quick|--full] [--nodes 1|3|5] [--only STAGES] [--rounds N] [--duration S] [--warmup S]
 #                         [--kafka-window S] [--baseline BINARY] [--resume [DIR]] [--keep]
 #                         [--megabits N] [--queue-ms MS] [--congestion cubic|bbr] [--settle S]
+#        scripts/bench.sh --redraw
 #
 # --help explains the options, and docs/reference/benchmarks.md the method.
 # KATOMIC_BIN names a binary, so that none is built. BENCH_KATOMIC_PORT and BENCH_KAFKA_PORT move the ports.
@@ -12,6 +13,7 @@ set -euo pipefail
 cd "$ROOT"
 need python3 "apt-get install python3 python3-venv"
 case ${1:-} in -h | --help) exec python3 -B scripts/bench/main.py --help ;; esac
+[ "$*" != --redraw ] || exec "$(python_venv)" -B scripts/bench/plots.py
 need cargo "the Rust toolchain (README.md)"
 need cc "apt-get install gcc"
 need make "apt-get install make"

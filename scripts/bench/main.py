@@ -1,6 +1,7 @@
 """Measures Katomic against Apache Kafka and the floor. A complete run rewrites the tables and plots in docs/.
 
 The exit code is 1 if a run failed or found wrong data. A missed target is only marked in its table.
+After you have changed a table of the page, --redraw alone draws the picture of all ratios again.
 """
 
 import argparse
@@ -133,6 +134,7 @@ def main() -> int:
         text = re.sub(r"(?<=The tables are from )[^,]+", time.strftime("%Y-%m-%d"), page.read_text())
         page.write_text(tables.fill_in(text, found))
         plots.draw(results, ROOT / "docs/reference/benchmarks")
+        plots.draw_ratios()
         print("bench: rewrote the tables and plots of docs/reference/benchmarks.md")
     print(f"bench: FAIL {'; '.join(problems)}" if problems else "bench: every run gave figures", f"({out})")
     return bool(problems)

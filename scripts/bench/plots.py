@@ -1,10 +1,12 @@
 """Draws the benchmark's plots as SVG files."""
 
+import itertools
 import math
 import statistics
 from collections.abc import Sequence
 from pathlib import Path
 
+import ratios
 from matplotlib import rcParams
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
@@ -17,6 +19,7 @@ from steady import WINDOW_SECONDS
 rcParams.update({"svg.hashsalt": "katomic", "svg.fonttype": "none", "font.size": 10})
 
 BLUE, ORANGE, GREY, GREEN = "#0072b2", "#d55e00", "#777777", "#009e73"
+METADATA = {"Date": None, "Creator": None}
 PERCENTILES = (10, 50, 75, 90, 95, 99)
 # The label, the first part of the row's name, the side, and the colour.
 SERVERS = (
@@ -108,4 +111,35 @@ def draw(results: Results, folder: Path) -> None:
         axes = plot(results)
         if axes.lines:
             axes.legend(frameon=False, loc="center left", bbox_to_anchor=(1, 0.5), fontsize=9)
-            axes.figure.savefig(folder / f"{plot.__name__}.svg", metadata={"Date": None, "Creator": None})
+            axes.figure.savefig(folder / f"{plot.__name__}.svg", metadata=METADATA)
+
+
+def draw_ratios() -> None:
+    """Draws the page's first picture from its tables, so that it also has the rows of other runs."""
+    found = list(ratios.of_page(ratios.PAGE.read_text()))
+    axes = Figure(figsize=(9, 1.5 + 0.21 * len(found)), layout="constrained").subplots()
+    places: list[float] = []
+    for section, rows in itertools.groupby(found, lambda it: it.section):
+        place = places[-1] + 1.5 if places else 0
+        axes.text(-0.01, place, section, transform=axes.get_yaxis_transform(), ha="right", va="center", weight="bold")
+        for number, ratio in enumerate(rows, 1):
+            places.append(place + number)
+            values = ratio.advantages()
+            colour = BLUE if min(values) > 1 else ORANGE if max(values) < 1 else GREY
+            axes.plot([min(values), max(values)], [places[-1]] * 2, color=colour, alpha=0.4, lw=3)
+            axes.plot(values[0], places[-1], "o", ms=5, color=colour)
+    axes.set(xscale="log", ylim=(places[-1] + 1, -1), xlabel="Kafka is better to the left of 1, Katomic to the right")
+    axes.set_title("How many times better Katomic is than Kafka")
+    axes.set_yticks(places, [ratio.label() for ratio in found], fontsize=8)
+    axes.xaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
+    axes.xaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:,g}"))
+    axes.xaxis.set_minor_formatter(NullFormatter())
+    axes.tick_params(labeltop=True, left=False)
+    axes.spines[["top", "right", "left"]].set_visible(False)
+    axes.grid(color="#e5e5e5")
+    axes.axvline(1, color="black", lw=1)
+    axes.figure.savefig(ratios.PAGE.parent / "benchmarks/ratios.svg", metadata=METADATA)
+
+
+if __name__ == "__main__":
+    draw_ratios()

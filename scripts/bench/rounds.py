@@ -1,4 +1,11 @@
-"""Measures the sides of a comparison in paired rounds, and stores the results."""
+"""Measures the sides of a comparison in paired rounds, and stores the results.
+
+A turn is dropped, counted and repeated if the host took more than a tenth of the CPU time, or if the Java client hit
+its EndTxn race. A turn in which no operation ends is repeated for twice as long, and fails after 16 s or more.
+
+Kafka's turn ends when it has removed the turn's topics. It frees their files at once, which would hold up the syncs of
+Katomic's next turn on the shared disk. Katomic frees files in steps.
+"""
 
 import json
 import os

@@ -344,9 +344,6 @@ def librdkafka(stage: Stage) -> None:
     server, form = stage.katomic(Setup(3, settings=WITH_MARKERS)), stage.form
     for records in (3, 128):
         stage.results.measure(f"3-librdkafka-{records}", workers(server, records), form.rounds, 0.3, form.duration / 2)
-    # A producer's first transactions are logged, so the count of entries needs a longer run.
-    busy = {mode: workers(server, 3)[mode] for mode in ("memory", "restartable")}
-    stage.results.measure("3-entries", busy, 1, 0, 5 * form.duration)
 
 
 def send_order(stage: Stage) -> None:

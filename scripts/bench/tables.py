@@ -241,7 +241,6 @@ def one_round() -> Iterator[Figure]:
     yield Figure("atomic write at the leader, p50, ms", "3-atomic-1", P50, "java", 1.2, "leader")
     yield Figure("atomic write at a follower, p50, ms", "3-atomic-1", P50, "java", 1.6, "follower")
     yield Figure("atomic writes of 10 clients, per second", "3-atomic-10", "tps", "java", 1.0, "leader")
-    yield Figure("restartable id, 1 ms network and syncs, p50, ms", "3-realistic", P50, "ordered", 1.0, "restartable")
 
 
 def send_order() -> Iterator[Figure]:
@@ -336,13 +335,7 @@ def fan_out(results: Results) -> str:
 
 def readings(results: Results) -> str:
     recovery, sizes = results.get("1-recovery"), results.get("1-flat-sizes")
-    entries = [("3-floor-txn-1", "katomic", "Java (TV2)"), ("3-entries", "memory", "librdkafka with a begin marker")]
-    entries.append(("3-entries", "restartable", "librdkafka with a restartable id"))
-    found = [
-        (f"log entries per transaction of a busy producer, {client}", results.get(row).median(side, "entries_per_txn"))
-        for row, side, client in entries
-    ]
-    lines = [[title, f"{value:.3f}"] for title, value in found if value]
+    lines = []
     if recovery.rounds:
         lines.append(["start with an empty directory, ms", number(recovery.median("katomic", "empty_ms"))])
         title = f"start after `kill -9`, with {number(recovery.median('katomic', 'mb'))} MB of log to replay, s"

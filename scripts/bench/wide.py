@@ -1,6 +1,31 @@
 """Measures reads and writes while each host has limited bandwidth.
 
-See "Limited networks" in docs/reference/benchmarks.md.
+"Limited networks" in docs/reference/benchmarks.md has the figures.
+
+Each node and each consumer gets a host of its own (a network namespace), and the producers share one more. `tc tbf`
+limits each host to 80 Mbit/s in each direction, one hop away and with a queue of 50 ms. TCP uses CUBIC. `--megabits`,
+`--queue-ms` and `--congestion bbr` change the network. The stages need root, iproute2 and nftables.
+`scripts/bench.sh --only wide-katomic --nodes 3 --rounds 1` measures Katomic alone, in under a minute.
+
+The rows have these workloads:
+
+- Reads: each group is one default librdkafka consumer. It replays random records of 100 kB, from two partitions for
+  each node. The bytes that reach the readers' hosts are counted.
+- Added wait: meanwhile librdkafka writes up to 50 records of 512 B a second, one at a time, with `acks=all` and
+  `linger.ms=0`. The figure is their p50, less the p50 without readers.
+- Bulk writes: a default librdkafka producer keeps 12 MB outstanding, and the small writes pause. The figure is the
+  bytes between the nodes, divided by a partition's followers.
+- Delivered ÷ received: default franz-go readers start at once on 24 partitions, and read for 20 s. The records' bytes
+  are divided by those of the responses that ended or timed out. Both clusters run at once, each on its own network.
+
+A turn starts new groups: one, then four, then sixteen. Sixteen are measured for 3 s, from 5 s after their assignment,
+and the others for half of both times. `--settle` and `--duration` lengthen them. Rates are counted on the network,
+because one response can outlast a turn.
+
+Kafka's leaders are spread over its nodes. It keeps three replicas, also on five nodes, where Katomic keeps five. It has
+`num.replica.fetchers=2`, and the kernel sizes its receive buffers. Beside sixteen groups, its replication loses packets
+in the full queues, so another kind of queue may change its bulk writes much. The network bounds these rows, so its JVMs
+use only their quick compiler. Its warm-up stores the backlog, takes small writes for 5 s, and serves the groups once.
 """
 
 import contextlib
