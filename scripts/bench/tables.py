@@ -384,6 +384,8 @@ def fill_in(page: str, tables: dict[str, str]) -> str:
     """Replaces the table after each `<!-- table: NAME -->` line."""
 
     def without_targets(text: str) -> str:
+        # Those rows repeat the waits above them, in the unit of their target.
+        text = re.sub(r"(?m)^.*the same in full queues.*\n", "", text)
         return re.sub(r"(?m)^((?:\|[^|\n]*){4})\|[^|\n]*", r"\1", text) if "| ratio | target |" in text else text
 
     def replaced(found: re.Match[str]) -> str:
