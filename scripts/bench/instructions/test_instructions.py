@@ -1,7 +1,8 @@
 """Runs nodes under callgrind, and compares their instructions per operation with the stored counts.
 
-A node gets one request at a time, so it does the same work however fast the machine is. Timers and thread switches add
-a little to that, so the lowest count of several trials is taken. A cluster has more of both, and so a wider bound.
+A node gets one request at a time, so it does the same work however fast the machine is. Its timers add to that with
+every second, so what it executes in the same time without requests is subtracted. Thread switches still vary, so the
+median of several trials is taken. A cluster has more of them, and so a wider bound.
 
 Concurrent producers share messages as their timing allows, so their instructions vary too much. What they share is
 counted in appends instead.
@@ -10,10 +11,12 @@ counted in appends instead.
 import json
 import platform
 import re
+import statistics
 import struct
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 import lockstep
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -24,10 +27,11 @@ from pytest import approx, mark
 
 EXPECTED = Path(__file__).with_name("expected.json")
 BOUND, CLUSTER_BOUND = 0.05, 0.10
-TRIALS, WRITES, COMMITS = 6, 150, 60
+TRIALS, WRITES = 6, 150
+PAUSES, PAUSE_SECONDS = 3, 2
 # The fetches read all that the produce trials wrote.
 OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
-OPERATIONS |= {"fetch_small_batches": 100, "fetch_small_batches_from_file": 100}
+OPERATIONS |= {"fetch_small_batches": 100, "fetch_small_batches_from_file": 100, "commit": 60}
 # The most that the commit ring may take of an operation.
 RING_SHARES = {"produce": 0.003, "fan_out": 0.02}
 BATCH_RECORDS = 10
@@ -44,6 +48,12 @@ SETTINGS = [
 ]
 # Callgrind slows a node so much that it would be unfit to lead. It also stalls the node while it translates new code.
 IN_A_CLUSTER = ["katomic.leader.handover.enable=false", "katomic.raft.election.timeout.ms=4000"]
+
+
+class Count(NamedTuple):
+    total: int
+    seconds: float
+    profile: str
 
 
 class Client:
@@ -144,34 +154,56 @@ def start_with_producers(cluster: Cluster, count: int) -> list[lockstep.Producer
     return [lockstep.Producer(it, f"counted-{number}", topics, VALUE) for number, it in enumerate(connections)]
 
 
-def control(node: Node, command: str) -> None:
+def control(node: Node, command: str) -> float:
+    """Returns the time at which it gave the command."""
+    now = time.monotonic()
     run("vgdb", f"--vgdb-prefix={node.case.home}/vgdb", f"--pid={node.pid}", command)
+    return now
 
 
-def dump(node: Node) -> tuple[int, str]:
-    """Returns the node's instructions since they were set to zero, and their profile."""
-    control(node, "dump")
+def dump(node: Node, since: float) -> Count:
+    """Returns the node's instructions since they were set to zero."""
+    seconds = control(node, "dump") - since
     newest = max(node.case.home.glob(f"counts-{node.pid}.*"), key=lambda file: int(file.suffix[1:]))
     profile = newest.read_text()
     total = re.search(r"^totals: (\d+)", profile, re.MULTILINE)
     assert total, f"{newest} has no total"
-    return int(total[1]), profile
+    return Count(int(total[1]), seconds, profile)
 
 
-def count(node: Node, work: Callable[[int], None]) -> tuple[int, int, int]:
-    """Returns the node's instructions for each operation: all, and the commit ring's before and after apply."""
-    control(node, "zero")
-    operations = OPERATIONS[work.__name__]
+def measure(nodes: list[Node], work: Callable[[int], None], operations: int) -> list[Count]:
+    began = [control(node, "zero") for node in nodes]
     work(operations)
     # The segment writer is part of the cost. It waits 50 ms for more batches.
     time.sleep(0.1)
-    total, profile = dump(node)
+    return [dump(node, since) for node, since in zip(nodes, began, strict=True)]
+
+
+def per_operation(nodes: list[Node], work: Callable[[int], None]) -> list[int]:
+    """Returns each node's instructions for one operation, without those of its timers."""
+    operations = OPERATIONS[work.__name__]
+    trials = [measure(nodes, work, operations) for _ in range(TRIALS)]
+    # A rare timer can double one pause's count.
+    pauses = [measure(nodes, time.sleep, PAUSE_SECONDS) for _ in range(PAUSES)]
+    counts = []
+    for node in range(len(nodes)):
+        rate = statistics.median(pause[node].total / pause[node].seconds for pause in pauses)
+        own = [round((trial[node].total - rate * trial[node].seconds) / operations) for trial in trials]
+        print(f"{work.__name__}: {own}, after subtracting {rate:.0f} a second")
+        counts.append(statistics.median_low(own))
+    return counts
+
+
+def of_the_ring(node: Node, work: Callable[[int], None]) -> tuple[int, int, int]:
+    """Returns the node's instructions for each operation: all, and the commit ring's before and after apply."""
+    operations = OPERATIONS[work.__name__]
+    [count] = measure([node], work, operations)
 
     def inclusive(method: str) -> int:
-        calls = re.findall(rf"^cfn=.*CommitRing.*{method}[^'\n]*\ncalls=.*\n\S+ (\d+)", profile, re.MULTILINE)
+        calls = re.findall(rf"^cfn=.*CommitRing.*{method}[^'\n]*\ncalls=.*\n\S+ (\d+)", count.profile, re.MULTILINE)
         return sum(map(int, calls)) // operations
 
-    return total // operations, inclusive("before_apply"), inclusive("after_apply")
+    return count.total // operations, inclusive("before_apply"), inclusive("after_apply")
 
 
 def compare(counts: dict[str, int], bound: float, update: str) -> None:
@@ -188,9 +220,9 @@ def compare(counts: dict[str, int], bound: float, update: str) -> None:
 @mark.stage(
     "instructions",
     update="no",
-    shows="Under callgrind, a produce, a transaction and three kinds of fetch stay within 5 % of their counts. Other "
-    "load adds up to 10 %. A transaction stays within 10 % on a leader and on a follower, and ten commits share "
-    "their appends. --size update=yes stores new counts.",
+    shows="Under callgrind, a produce, a transaction and three kinds of fetch stay within 5 % of their counts. A "
+    "transaction stays within 10 % on a leader and on a follower, and ten commits share their appends. "
+    "--size update=yes stores new counts.",
 )
 @mark.extended
 @mark.alone
@@ -200,7 +232,7 @@ def test_each_count_is_near_the_stored_one(case, size):
     node = start(case)
     client = Client(node.kafka)
     works = (client.produce, client.transaction, client.fetch)
-    compare({work.__name__: min(count(node, work)[0] for _ in range(TRIALS)) for work in works}, BOUND, size.update)
+    compare({work.__name__: per_operation([node], work)[0] for work in works}, BOUND, size.update)
 
 
 @mark.stage("instructions", update="no")
@@ -213,7 +245,7 @@ def test_the_counts_of_fetches_of_small_batches_are_near_the_stored_ones(case, s
     node.cli("topic", "create", "small", "--partitions", 1)
     replay = Replay(case.enter_context(to_node(node, tls=False)))
     works = (replay.fetch_small_batches, replay.fetch_small_batches_from_file)
-    compare({work.__name__: min(count(node, work)[0] for _ in range(TRIALS)) for work in works}, BOUND, size.update)
+    compare({work.__name__: per_operation([node], work)[0] for work in works}, BOUND, size.update)
 
 
 @mark.stage("instructions", update="no")
@@ -223,23 +255,18 @@ def test_the_counts_of_fetches_of_small_batches_are_near_the_stored_ones(case, s
 @mark.needs("valgrind")
 def test_the_counts_of_a_transaction_in_a_cluster_are_near_the_stored_ones(case, size):
     cluster = Cluster(case, settings=[*SETTINGS, *IN_A_CLUSTER])
-    counted = dict(zip(("transaction_on_a_leader", "transaction_on_a_follower"), cluster.nodes, strict=False))
-    under_callgrind(case, list(counted.values()))
+    under_callgrind(case, cluster.nodes[:2])
     producers = start_with_producers(cluster, 1)
 
-    def trial() -> dict[str, int]:
-        for node in counted.values():
-            control(node, "zero")
-        for _ in range(COMMITS):
+    def commit(count: int) -> None:
+        for _ in range(count):
             lockstep.commit_together(producers)
             # Without a next write, the leader announces a commit after 10 ms. Whether that happens must not vary.
             time.sleep(0.03)
-        return {name: dump(node)[0] // COMMITS for name, node in counted.items()}
 
-    trials = [trial() for _ in range(TRIALS)]
-    print(trials)
+    leader, follower = per_operation(cluster.nodes[:2], commit)
     assert cluster.leader() is cluster.nodes[0]
-    compare({name: min(counts[name] for counts in trials) for name in counted}, CLUSTER_BOUND, size.update)
+    compare({"transaction_on_a_leader": leader, "transaction_on_a_follower": follower}, CLUSTER_BOUND, size.update)
 
 
 @mark.stage("instructions", update="no")
@@ -279,7 +306,7 @@ def test_the_commit_ring_takes_a_small_share(case):
     node = start(case, "katomic.page.records=true")
     client = Client(node.kafka)
     for work in (client.produce, client.fan_out):
-        total, before, after = min(count(node, work) for _ in range(2))
+        total, before, after = min(of_the_ring(node, work) for _ in range(2))
         print(f"{work.__name__}: the ring takes {before + after} of {total} instructions")
         assert min(before, after) > 0, "the profile lacks a method of the ring"
         assert before + after <= RING_SHARES[work.__name__] * total
