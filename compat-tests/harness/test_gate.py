@@ -1,8 +1,9 @@
 """The gate: linters, unit and wire tests, and short runs of clients and faults on the debug build."""
 
 import os
+import re
 
-from harness import shell, tools
+from harness import COMPAT, ROOT, shell, tools
 from harness.plugin import stage
 from pytest import mark
 
@@ -24,6 +25,14 @@ def test_sources(line):
 @mark.stage("checkers")
 def test_the_dashboards_are_what_their_generator_writes():
     shell("python3 -B grafana/dashboards.py --check")
+
+
+@mark.stage("checkers")
+def test_the_operators_day_causes_each_alert_or_says_that_it_does_not():
+    """The day itself is a long check, which would notice a new alert much later."""
+    rules = "".join(file.read_text() for file in ROOT.glob("grafana/alerts/*.yaml"))
+    alerts = set(re.findall(r"- alert: (\w+)", rules))
+    assert alerts == set(re.findall(r'"(Katomic\w+)"', (COMPAT / "python/failover/day.py").read_text()))
 
 
 @mark.stage("build")

@@ -39,6 +39,9 @@ def test_rows_arrive_once_and_in_commit_order_across_a_kill(case):
     shown = outbox.cluster.nodes[0].json("/v1/overview/group?name=katomic-relay-orders")
     assert described["lag"] == 0 <= described["delay_seconds"] < 60
     assert 0 <= time.time() - shown["relayed_ms"] / 1000 < 60
+    # KatomicRelayBehind subtracts this series from the time.
+    series = 'redpanda_kafka_consumer_group_committed_offset{[^}]*redpanda_topic="katomic-relay"[^}]*}'
+    assert 0 <= time.time() - outbox.cluster.nodes[0].metric(series) < 60
     relay = outbox.start()
     outbox.check_exact()
     outbox.end(relay)

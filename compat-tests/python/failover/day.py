@@ -23,7 +23,7 @@ from upgrade import compared, one_by_one
 EVENTS, GROUP = "events", "billing"
 # A fault may take a while to be seen on a busy machine, and its end longer: rules look back 15 s.
 FIRES_WITHIN, ENDS_WITHIN, WELL_WITHIN = 90, 120, 90
-# This day has no outbox workers, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
+# This day has no outbox workers, relay, deduplicated topics, security, object store, link, atomic writes, queues or send order, and no
 # reads from followers, stuck producer, lost transaction, full sequencer, overload or damage that lasts. promtool's tests alone show these.
 NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "KatomicOutboxWorkersEvicted", "KatomicProducerStuck",
              "KatomicLoginsFail", "KatomicAclDenials", "KatomicCertificateExpiresSoon", "KatomicCertificateExpired",
@@ -34,7 +34,7 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
              "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
              "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader",
-             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling"}
+             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling", "KatomicRelayBehind"}
 
 began = time.monotonic()
 
