@@ -29,6 +29,8 @@ EXPECTED = Path(__file__).with_name("expected.json")
 BOUND, CLUSTER_BOUND = 0.05, 0.10
 TRIALS, WRITES = 6, 150
 PAUSES, PAUSE_SECONDS = 3, 2
+# The most that a node's timers may execute in a second. A leader's take about 1,800,000 instructions.
+TIMERS_BOUND = 2_500_000
 # The fetches read all that the produce trials wrote.
 OPERATIONS = {"produce": WRITES, "transaction": WRITES, "fetch": TRIALS * WRITES, "fan_out": 50}
 OPERATIONS |= {"fetch_small_batches": 100, "fetch_small_batches_from_file": 100, "commit": 60}
@@ -188,6 +190,7 @@ def per_operation(nodes: list[Node], work: Callable[[int], None]) -> list[int]:
     counts = []
     for node in range(len(nodes)):
         rate = statistics.median(pause[node].total / pause[node].seconds for pause in pauses)
+        assert rate < TIMERS_BOUND, "the subtraction would hide how much an idle node executes"
         own = [round((trial[node].total - rate * trial[node].seconds) / operations) for trial in trials]
         print(f"{work.__name__}: {own}, after subtracting {rate:.0f} a second")
         counts.append(statistics.median_low(own))
