@@ -13,7 +13,7 @@
 # The default stands at FROM, because buildah 1.28 skips a stage that only the default of an ARG names.
 ARG FILES
 
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN docker/image.sh /image

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95.0 --profile minimal --target aarch64-unknown-linux-gnu && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 --profile minimal --target aarch64-unknown-linux-gnu && rustup default 1.100.1
       - run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
       # The archives are tried in network namespaces, which Ubuntu leaves to root.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/release.sh --tag "$GITHUB_REF_NAME"

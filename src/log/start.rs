@@ -99,7 +99,7 @@ pub fn runtime(threads: usize, runs_first: bool) -> std::io::Result<Runtime> {
         .worker_threads(threads)
         .thread_name("raft")
         .on_thread_start(move || {
-            if left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
+            if left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok() {
                 run_first();
             }
         })

@@ -27,7 +27,7 @@ impl Memory {
     /// Reserves as much of `wanted` as is left, possibly nothing.
     pub(super) fn take(self: &Arc<Self>, wanted: usize) -> Share {
         let mut bytes = 0;
-        let _ = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
+        let _ = self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, |used| {
             bytes = wanted.min(self.max.load(Ordering::Relaxed).saturating_sub(used));
             Some(used + bytes)
         });

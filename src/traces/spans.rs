@@ -96,7 +96,7 @@ pub(super) fn of(request: &Answered, answered: SystemTime) -> Vec<Span> {
 
 /// Returns the root span's attributes, named by OpenTelemetry's messaging conventions where they apply.
 fn attributes(request: &Answered, about: &super::TraceAttributes) -> Vec<(&'static str, Value)> {
-    let text = |value: &str| Some(Value::Text(value.to_owned())).filter(|_| !value.is_empty());
+    let text = |value: &str| (!value.is_empty()).then(|| Value::Text(value.to_owned()));
     let number = |value: i64| Some(Value::Number(value));
     let all = [
         ("messaging.system", text("kafka")),

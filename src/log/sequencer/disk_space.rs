@@ -48,7 +48,7 @@ impl Sequencer {
         let segments = self.replica.segments();
         let available = segments.room_bytes().saturating_sub(self.set_aside_bytes());
         let fits = |refused| (refused <= available).then_some(0);
-        let still_refused = self.refused_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
+        let still_refused = self.refused_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_err();
         segments.counts_as_full(still_refused)
     }
 

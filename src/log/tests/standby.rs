@@ -30,7 +30,7 @@ async fn a_damaged_or_oversized_message_closes_its_connection_and_leaves_the_sta
     let cluster = Cluster::with(41, |options| options.staging.auto = true).await;
     let is_complete = async || {
         let leader = cluster.leader().await;
-        Some(leader).filter(|_| cluster.node(leader).log.standby_status().exposure == Some(Exposure::Standby))
+        (cluster.node(leader).log.standby_status().exposure == Some(Exposure::Standby)).then_some(leader)
     };
     let leader = until_async("the standby is complete", is_complete).await;
     let (follower, start) = ((leader + 1) % 3, head(cluster.node(leader).log.status().term, 0));

@@ -74,7 +74,7 @@ fn a_merged_tombstone_stays_for_its_full_time() {
     world.settings = settings(1);
     world.create(1, "topic", 1);
     for key in ["a", "b", "c", "d", "e"] {
-        world.append(OF, batch(0, 0, &[(Some(key), Some("value").filter(|_| key != "b"))]));
+        world.append(OF, batch(0, 0, &[(Some(key), (key != "b").then_some("value"))]));
     }
     world.compact(1, 0);
     world.compact(2, 10);

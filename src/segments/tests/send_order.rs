@@ -54,7 +54,7 @@ impl Rig {
         let stable_offset = self.open_from().map_or(marker_offset + 1, |offset| offset.0);
         let row = AbortedRow { producer_id, first_offset, marker_offset, stable_offset };
         let marker = RecordBatch::marker(ProducerIdAndEpoch { producer_id, epoch: 0 }, is_commit, 0, 1);
-        self.append(marker, Some(row).filter(|_| !is_commit));
+        self.append(marker, (!is_commit).then_some(row));
     }
 
     /// Producer 1 aborts a value of `k`, and then commits one of `m`.

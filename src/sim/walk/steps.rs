@@ -191,7 +191,8 @@ impl Plan {
             }
             steps.insert(0, step);
         }
-        let topic = Some(pick(rng, &TOPICS)).filter(|_| rng.chance(500));
+        let topic = pick(rng, &TOPICS);
+        let topic = rng.chance(500).then_some(topic);
         let ((on, off), at) = (pick(rng, &OF_STORAGE)[usize::from(topic.is_none())], rng.index(steps.len()));
         steps.insert(at + rng.index(steps.len() - at) + 1, Step::Set(topic, off));
         steps.insert(at, Step::Set(topic, on));
@@ -200,7 +201,8 @@ impl Plan {
         }
         let has_send_order = TOPICS.map(|_| rng.chance(500));
         for _ in 0..2 {
-            let topic = Some(pick(rng, &TOPICS)).filter(|_| rng.chance(750));
+            let topic = pick(rng, &TOPICS);
+            let topic = rng.chance(750).then_some(topic);
             let step = Step::Set(topic, pick(rng, &ORDERS)[usize::from(topic.is_none())]);
             steps.insert(rng.index(steps.len() + 1), step);
         }

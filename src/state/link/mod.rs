@@ -115,7 +115,7 @@ impl Link {
 
     /// Returns the reason and the message for the cluster's health, if the link needs an operator.
     pub fn problem(&self, now_ms: i64) -> Option<(&'static str, String)> {
-        let report = Some(&self.report).filter(|_| self.phase == Phase::Copying)?;
+        let report = (self.phase == Phase::Copying).then_some(&self.report)?;
         let is_stuck = report.records_per_second == 0 && self.round_age_ms(now_ms) > FAILING_AFTER_MS;
         match (report.stopped_partitions, &report.error) {
             (0, error) => {

@@ -172,7 +172,7 @@ fn described(id: GroupId, found: Option<DescribedGroup>, operations: Option<i32>
 
 /// Describes a group that does not exist.
 fn dead(id: GroupId, operations: Option<i32>, version: i16) -> DescribedOut {
-    let message = wire(&format!("Group {} not found.", &*id));
+    let message = wire(&format!("Group {} not found.", *id));
     let out = DescribedOut::default().with_group_id(id).with_group_state(StrBytes::from_static_str(DEAD));
     if version < DESCRIBE_NOT_FOUND {
         return permitted(out, operations);

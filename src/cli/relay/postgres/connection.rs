@@ -55,7 +55,7 @@ impl Error {
             let value = body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]))?;
             Some(escape::line(&String::from_utf8_lossy(value)))
         };
-        let message = Vec::from_iter([b'M', b'D', b'H'].into_iter().filter_map(field)).join("; ");
+        let message = Vec::from_iter(b"MDH".iter().copied().filter_map(field)).join("; ");
         Self::Server { state: field(b'C').unwrap_or_default(), message }
     }
 
