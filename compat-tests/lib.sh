@@ -12,26 +12,41 @@ die() { echo "$(basename "$0"): $*" >&2; exit 1; }
 need() { command -v "$1" >/dev/null || die "$1 is missing; install it with: $2"; }
 
 need_java() {
-  need java "apt-get install openjdk-17-jdk-headless"
-  need mvn "apt-get install maven"
+  need java "a JDK, 25 or later"
+  need mvn "Maven 3.10 or later"
 }
 
 # A Python with the packages of python/requirements.txt; prints its path.
 python_venv() { venv_of "$COMPAT/python"; }
 
-# venv_of FOLDER: the same for FOLDER/requirements.txt.
+# python_of VERSION: prints the path of that Python, such as 3.14. If the machine has none, it comes from conda-forge.
+python_of() {
+  local prefix=$COMPAT_CACHE/python-$1
+  PYENV_VERSION=$1 "python$1" -c 'import sys; print(sys.executable)' 2>/dev/null && return
+  command -v micromamba >/dev/null || die "python$1 is missing; install it, or micromamba, which installs it"
+  {
+    flock 8
+    [ -x "$prefix/bin/python$1" ] || micromamba create -q -y -p "$prefix" --override-channels -c conda-forge "python=$1" ||
+      die "micromamba could not install Python $1"
+  } 8>"$prefix.lock" >&2
+  echo "$prefix/bin/python$1"
+}
+
+# venv_of FOLDER: the same for FOLDER/requirements.txt, on the Python of the folder's .python-version, or else the root's.
+# The root's is 3.14, because rocksdict and lz4 have no build for 3.15.
 venv_of() {
-  need python3 "apt-get install python3 python3-venv"
-  local venv=$COMPAT_CACHE/${1##*/}-venv wanted=$1/requirements.txt
+  local venv=$COMPAT_CACHE/${1##*/}-venv wanted=$1/requirements.txt version=$1/.python-version python
   [ "${1##*/}" != python ] || venv=$COMPAT_CACHE/venv
+  [ -e "$version" ] || version=$ROOT/.python-version
   mkdir -p "$COMPAT_CACHE"
   {
     flock 9
-    if ! cmp -s "$wanted" "$venv/installed.txt"; then
+    if [ "$(cat "$version" "$wanted")" != "$(cat "$venv/installed.txt" 2>/dev/null)" ]; then
       echo "installing the packages of $wanted"
-      python3 -m venv --clear "$venv" || die "python3 -m venv failed; install it with: apt-get install python3-venv"
+      python=$(python_of "$(<"$version")") || exit 1
+      "$python" -m venv --clear "$venv" || die "$python -m venv failed; install its venv module"
       "$venv/bin/pip" install -q --disable-pip-version-check -r "$wanted" || die "pip install -r $wanted failed"
-      cp "$wanted" "$venv/installed.txt"
+      cat "$version" "$wanted" >"$venv/installed.txt"
     fi
   } 9>"$venv.lock" >&2
   echo "$venv/bin/python"
@@ -55,7 +70,7 @@ need_kcat() {
 
 # Prints the folder in which the packages of node/kafkajs are installed.
 kafkajs_folder() {
-  need node "your Node.js, 20 or later"
+  need node "your Node.js, 26 or later"
   need npm "it comes with Node.js"
   local build=$COMPAT_CACHE/kafkajs from=$COMPAT/node/kafkajs
   mkdir -p "$build"
@@ -69,7 +84,7 @@ kafkajs_folder() {
 
 # go_suite NAME VERSION: builds the tests of the current folder, runs them, and reports. What every Go suite does.
 go_suite() {
-  need go "apt-get install golang (1.26 or later)"
+  need go "your Go toolchain, 1.27 or later"
   local binary=$COMPAT_CACHE/$1.test out=$STATE_DIR/$1 status=0 only=
   # txn_commit is TestTxnCommit here.
   [ -z "${CASE:-}" ] || only="^Test$(sed -E 's/(^|_)([a-z])/\U\2/g' <<<"$CASE")\$"

@@ -17,7 +17,7 @@ case ${1:-} in -h | --help) exec python3 -B scripts/bench/main.py --help ;; esac
 need cargo "the Rust toolchain (README.md)"
 need cc "apt-get install gcc"
 need make "apt-get install make"
-need go "apt-get install golang (1.26 or later)"
+need go "apt-get install golang (1.27 or later)"
 need_java
 # shellcheck source=bench/tools.sh
 . scripts/bench/tools.sh
@@ -31,7 +31,7 @@ export FLOOR_CACHE=${FLOOR_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/katomic-floor}
 if ! [[ " $* " =~ \ --only[\ =]wide(-katomic)?\  ]]; then
   cargo build -q --locked --release --manifest-path scripts/bench/floor/Cargo.toml --target-dir "$FLOOR_CACHE/target"
   cargo build -q --locked --release --manifest-path compat-tests/outbox/rust/Cargo.toml --target-dir "$COMPAT_CACHE/rust-outbox"
-  cc -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
+  cc -std=gnu23 -O2 -Wall -Werror -shared -fPIC scripts/bench/slow_sync.c -o "$cache/slow_sync.so"
   (cd compat-tests/go/franz-go && go build -mod=readonly -o "$cache/shared" ./shared)
 fi
 "$driver" help >/dev/null

@@ -12,7 +12,7 @@ turns=5 keep= dir=
 need gcc "apt-get install gcc"
 echo '#include <librdkafka/rdkafka.h>' | gcc -E - >/dev/null 2>&1 || die "librdkafka's header is missing; install it with: apt-get install librdkafka-dev"
 own_cluster dedupe "the node's data and output"
-gcc -O2 "$ROOT/scripts/bench/dedupe.c" -o "$dir/produce" -lrdkafka
+gcc -std=gnu23 -O2 "$ROOT/scripts/bench/dedupe.c" -o "$dir/produce" -lrdkafka
 "$cluster" --dir "$dir" up --nodes 1 --no-namespaces --no-disks --no-clock >/dev/null
 . "$dir/node-1/ports"
 katomic=$(. "$dir/cluster" && echo "$PROGRAM")

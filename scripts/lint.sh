@@ -12,7 +12,7 @@ case $* in '' | --floor | --no-floor) ;; *) sed -n '2,/^set /s/^# \{0,1\}//p' "$
 cd "$ROOT"
 CONFIG=$ROOT/scripts/lint
 
-need cargo "your Rust toolchain (rustup), 1.95 or later"
+need cargo "your Rust toolchain (rustup), 1.100 or later"
 floor=scripts/bench/floor/Cargo.toml
 lint_floor() { cargo clippy --quiet --locked --manifest-path "$floor" --target-dir "$COMPAT_CACHE/lint-floor" -- -D warnings; }
 example=docs/examples/rust/Cargo.toml
@@ -57,7 +57,7 @@ vet() {
   done
   return "$status"
 }
-[ ${#go_packages[@]} = 0 ] || need go "your Go toolchain, 1.26 or later"
+[ ${#go_packages[@]} = 0 ] || need go "your Go toolchain, 1.27 or later"
 # It compiles the Go clients, while the other linters use one core.
 vet &
 vetting=$!

@@ -69,7 +69,7 @@ def await_each(readers, what, holds, seconds=60):
 
 def await_progress(readers, seconds=60):
     before = {it: it.totals() for it in readers}
-    await_each(readers, "to advance", lambda it: all(map(int.__gt__, it.totals(), before[it])), seconds)
+    await_each(readers, "to advance", lambda it: all(map(int.__gt__, it.totals(), before[it], strict=True)), seconds)
 
 
 def await_end(readers, topic, seconds=60):

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from .processes import COMPAT, Process
-from .waiting import Failure, T, until
+from .waiting import Failure, until
 
 HOST = "127.0.0.1"
 # Below those of the wire tests and the shell scripts, and those that the kernel gives to outgoing connections.
@@ -51,7 +51,7 @@ class Case(contextlib.ExitStack):
         for check in self.checks:
             check()
 
-    def wait(self, what: str, probe: Callable[[], T | None], every: float = 0.2) -> T:
+    def wait[T](self, what: str, probe: Callable[[], T | None], every: float = 0.2) -> T:
         def checked() -> T | None:
             if not (result := probe()):
                 self.check()

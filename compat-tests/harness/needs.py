@@ -7,11 +7,11 @@ from .processes import attempt
 # By name: a line of bash that finds it, and how to get it. Any other name is a program and its Debian package.
 SPECIAL = {
     "root": ("[ $UID = 0 ]", "run as root"),
-    "cargo": ("type cargo cc", "Rust 1.95 or later, and a C compiler"),
+    "cargo": ("type cargo cc", "Rust 1.100 or later, and a C compiler"),
     "cargo-deny": ("cargo deny --version", "cargo install --locked cargo-deny"),
-    "go": ("type go", "Go 1.26 or later"),
-    "node": ("type node npm", "Node.js 20 or later"),
-    "java": ("type java javac keytool mvn", "apt-get install openjdk-17-jdk-headless maven"),
+    "go": ("type go", "Go 1.27 or later"),
+    "node": ("type node npm", "Node.js 26 or later"),
+    "java": ("type java javac keytool mvn", "JDK 25 and Maven 3.10, or later"),
     "ip": ("type ip", "apt-get install iproute2"),
     "nft": ("type nft", "apt-get install nftables"),
     "cgroup-v1": (

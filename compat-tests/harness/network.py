@@ -93,7 +93,7 @@ class Namespace:
 
 
 class Host(Namespace):
-    def __init__(self, network: "Network", number: int) -> None:
+    def __init__(self, network: Network, number: int) -> None:
         super().__init__(network.case, f"{SUBNET}.{number}")
         self.gateway = gateway = Namespace(self.case, f"{GATEWAYS}.{number}", forwards=True)
         port, to_host = f"host{number}", f"route add {self.address}"
@@ -140,7 +140,7 @@ class Host(Namespace):
     def received_bytes(self) -> int:
         return self.passed_bytes("inward")
 
-    def count_from(self, senders: Sequence["Host"]) -> Callable[[], int]:
+    def count_from(self, senders: Sequence[Host]) -> Callable[[], int]:
         """Returns a counter of the bytes that arrive from these hosts from now on. It leaves out dropped packets."""
         table, addresses = f"count{uuid.uuid4().hex}", ", ".join(sender.address for sender in senders)
         chain = f"chain input {{ type filter hook input priority 0; ip saddr {{ {addresses} }} counter; }}"

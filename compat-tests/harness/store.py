@@ -36,7 +36,7 @@ class Store:
         (case.home / "s3.json").write_text(json.dumps({"identities": [identity]}))
         (case.home / "seaweedfs").mkdir()
         case.callback(shutil.rmtree, case.home / "seaweedfs")
-        command = [program(), "server", *FLAGS.split(), *map("{}={}".format, names, ports)]
+        command = [program(), "server", *FLAGS.split(), *map("{}={}".format, names, ports, strict=True)]
         # It would take AWS_* variables as one more identity.
         self.process = case.spawn("weed", command, env={"HOME": str(case.home)})
         self.endpoint, self.bucket, self.pid = f"http://{HOST}:{ports[0]}", BUCKET, self.process.child.pid

@@ -80,7 +80,7 @@ def class_path(folder: Path, *sources: Path, profile: str = "", processed: bool 
     """
 
     def build(to: Path) -> None:
-        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies"
+        goal = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies"
         places = f"-DoutputDirectory={to}", f"-DmarkersDirectory={to}", f"-Dbuild.dir={to}"
         run(
             "mvn",

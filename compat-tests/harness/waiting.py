@@ -2,9 +2,6 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
 class Failure(AssertionError):
@@ -20,7 +17,7 @@ def expect(what: str, found: object, wanted: object) -> None:
         raise Failure(f"{what}: {found!r} instead of {wanted!r}")
 
 
-def until(
+def until[T](
     what: str,
     probe: Callable[[], T | None],
     seconds: float = 60,

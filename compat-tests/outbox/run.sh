@@ -66,7 +66,7 @@ build_java() {
   touch "$build/classpath"
 }
 build_go() {
-  need go "apt-get install golang (1.26 or later)"
+  need go "apt-get install golang (1.27 or later)"
   (cd "$HERE/go" && go build -mod=readonly -o "$COMPAT_CACHE/go-outbox" .) || die "the Go worker does not build"
 }
 [[ $modes != *restartable* ]] || build_rust

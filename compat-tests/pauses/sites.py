@@ -113,7 +113,7 @@ class Katomic(Site):
 class WithDisksThatHang(Katomic):
     def prepare(self) -> None:
         library = self.case.home / "hang.so"
-        run("cc", "-shared", "-fPIC", "-o", library, COMPAT / "rust/wire/harness/hang.c")
+        run("cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, COMPAT / "rust/wire/harness/hang.c")
         for node in self.cluster.nodes:
             node.variables["LD_PRELOAD"] = str(library)
 

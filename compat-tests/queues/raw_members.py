@@ -31,7 +31,7 @@ def plain(value: Any, name: str = "") -> Any:
 
 
 class Member:
-    def __init__(self, group: "Group", name: str) -> None:
+    def __init__(self, group: Group, name: str) -> None:
         self.group, self.connection = group, Connection(group.address)
         self.ids, self.member_epoch, self.session_epoch = {"GroupId": group.name, "MemberId": name}, 0, OPENS
 

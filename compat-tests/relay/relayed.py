@@ -42,7 +42,7 @@ class Outbox:
         self.sent: list[str] = []
         self.numbered = self.starts = 0
 
-    def create(self, columns: str = COLUMNS, rest: str = "") -> "Outbox":
+    def create(self, columns: str = COLUMNS, rest: str = "") -> Outbox:
         self.sql(f"CREATE TABLE outbox ({columns}) {rest}; {PUBLISH}")
         self.init()
         return self

@@ -10,7 +10,7 @@
 
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **found) {
     char address[64], listed[256];
-    FILE *hosts = name ? fopen(getenv("HOSTS_FILE"), "re") : NULL;
+    FILE *hosts = name ? fopen(getenv("HOSTS_FILE"), "re") : nullptr;
     if (hosts) {
         while (name != address && fscanf(hosts, "%63s %255s", address, listed) == 2) {
             if (strcmp(listed, name) == 0) name = address;

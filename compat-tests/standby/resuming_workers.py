@@ -37,7 +37,7 @@ class Worker:
         self.errors: list[str] = []
         case.checks.append(self.process.check_running)
 
-    def follow(self) -> "Worker":
+    def follow(self) -> Worker:
         *lines, self.rest = (self.rest + self.log.read()).split("\n")
         for line in lines:
             kind, *words = line.split(" ")

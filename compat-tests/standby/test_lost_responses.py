@@ -55,7 +55,7 @@ class Site:
 
     def start_workers(self):
         library = self.case.home / "hosts_file.so"
-        run("cc", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, HERE / "hosts_file.c", "-ldl")
+        run("cc", "-std=gnu23", "-Wall", "-Werror", "-shared", "-fPIC", "-o", library, HERE / "hosts_file.c", "-ldl")
         preloaded = os.environ | {"LD_PRELOAD": str(library), "HOSTS_FILE": str(self.hosts)}
         # The JVM would remember an address for 30 s, and a failure for 10.
         options = f"-Djdk.net.hosts.file={self.hosts}", "-Dsun.net.inetaddr.ttl=0", "-Dsun.net.inetaddr.negative.ttl=0"

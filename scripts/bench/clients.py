@@ -37,12 +37,12 @@ class Sample:
     disk_writes: int
 
     @staticmethod
-    def of(server: Server) -> "Sample":
+    def of(server: Server) -> Sample:
         disks = (disk for disk in Path("/sys/block").iterdir() if (disk / "device").exists())
         writes = sum(int((disk / "stat").read_text().split()[4]) for disk in disks)
         return Sample(time.monotonic(), server.cpu_seconds(), ticks(), writes)
 
-    def stolen_since(self, begin: "Sample") -> float:
+    def stolen_since(self, begin: Sample) -> float:
         return (self.ticks[7] - begin.ticks[7]) / max(1, sum(self.ticks) - sum(begin.ticks))
 
 

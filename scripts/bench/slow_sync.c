@@ -15,7 +15,7 @@ int fdatasync(int fd) {
     until.tv_nsec = nanos % 1000000000;
     int result = (int)syscall(SYS_fdatasync, fd);
     /* clock_nanosleep returns its error and leaves errno alone. */
-    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL) == EINTR) {
+    while (clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, nullptr) == EINTR) {
     }
     return result;
 }

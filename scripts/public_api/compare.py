@@ -38,7 +38,7 @@ def kind_of(item: Item) -> tuple[str, Any]:
 
 
 class Crate:
-    def __init__(self, file: Path, released: "Crate | None" = None) -> None:
+    def __init__(self, file: Path, released: Crate | None = None) -> None:
         self.json = json.loads(file.read_text())
         root = self.item(self.json["root"])
         self.paths = dict(self.walk(root, root["name"], ()))

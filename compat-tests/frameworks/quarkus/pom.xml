@@ -4,9 +4,9 @@
   <artifactId>quarkus</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
-    <quarkus.version>3.33.2</quarkus.version>
+    <maven.compiler.source>25</maven.compiler.source>
+    <maven.compiler.target>25</maven.compiler.target>
+    <quarkus.version>4.0.2.1</quarkus.version>
   </properties>
   <dependencyManagement>
     <dependencies>

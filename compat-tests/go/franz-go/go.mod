@@ -1,6 +1,8 @@
 module katomic/compat/franz-go
 
-go 1.26.0
+go 1.27.0
+
+// Stays at 1.22.3: the tests of failover and fan-out need a release before 1.22.5. The other modules have the latest.
 
 require (
 	github.com/twmb/franz-go v1.22.3

@@ -1,6 +1,6 @@
 module katomic/compat/sarama-old
 
-go 1.26
+go 1.27.0
 
 require github.com/IBM/sarama v1.43.3
 

@@ -29,7 +29,7 @@ class Content:
     offsets: dict[str, int]
 
     @staticmethod
-    def parse(dump: str) -> "Content":
+    def parse(dump: str) -> Content:
         content = Content([[] for _ in range(PARTS)], {})
         for kind, worker, number, *part in map(str.split, dump.splitlines()):
             if kind == "offset":

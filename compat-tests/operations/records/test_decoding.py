@@ -59,7 +59,7 @@ def same(ours, theirs):
         case tuple():
             return same(ours, dict([theirs]))
         case list():
-            return len(ours) == len(theirs) and all(map(same, ours, theirs))
+            return len(ours) == len(theirs) and all(map(same, ours, theirs, strict=True))
         case float() if not math.isfinite(theirs):
             return ours == json.dumps(theirs)
         case float():

@@ -140,8 +140,8 @@ def test_an_aged_cluster_commits_like_a_new_one(case, size):
 )
 def test_transactional_ids_that_expire_together_hold_no_write_for_long(case, size):
     case.patience, node = 900, Node(case)
-    # A virtual machine can take 7 ms to provide a huge page at its first use. Expiry's own steps take under 2 ms, so with
-    # huge pages the longest step would measure the host.
+    # A virtual machine can take 7 ms to provide a huge page at its first use. Expiry's own steps take under 2 ms, so
+    # with huge pages the longest step would measure the host.
     node.variables = {"MIMALLOC_ALLOW_THP": "0"}
     node.start()
     before = memory_mib(node.pid)

@@ -40,7 +40,7 @@ class Span(NamedTuple):
     began: float
     ended: float
 
-    def overlaps(self, other: "Span") -> bool:
+    def overlaps(self, other: Span) -> bool:
         return self.began <= other.ended and other.began <= self.ended
 
 

@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../lib.sh"
 suite confluent-kafka-go "$@"
-need go "apt-get install golang (1.26 or later)"
+need go "apt-get install golang (1.27 or later)"
 need gcc "apt-get install gcc"
 
 version=2.11.1 binary=$cache/ckgo-2.11.1.test

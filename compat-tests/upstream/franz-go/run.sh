@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../lib.sh"
 suite franz-go "$@"
-need go "apt-get install golang (1.26 or later)"
+need go "apt-get install golang (1.27 or later)"
 
 # The version is that of the cases in go/franz-go.
 version=$(sed -n 's/.*twmb\/franz-go v\([0-9.]*\)$/\1/p' "$COMPAT/go/franz-go/go.mod")

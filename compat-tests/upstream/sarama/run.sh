@@ -4,7 +4,7 @@
 set -euo pipefail
 . "$(dirname "$0")/../lib.sh"
 suite sarama "$@"
-need go "apt-get install golang (1.26 or later)"
+need go "apt-get install golang (1.27 or later)"
 
 # The version is that of the cases in go/sarama. Its tests are built where they are, in the module cache.
 version=$(sed -n 's/.*IBM\/sarama v\([0-9.]*\)$/\1/p' "$COMPAT/go/sarama/go.mod")

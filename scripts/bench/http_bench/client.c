@@ -30,7 +30,7 @@ static double now(void) {
 }
 
 static void receive(int stream, char *response) {
-  char *body = NULL;
+  char *body = nullptr;
   long filled = 0, length = 0;
   while (!body || response + filled < body + length) {
     ssize_t got = read(stream, response + filled, RESPONSE_BYTES_MAX - filled);
@@ -61,7 +61,7 @@ static void *connection(void *unused) {
     receive(stream, response);
     latencies[answered++ % SAMPLES_MAX] = now() - sent;
   }
-  return NULL;
+  return nullptr;
 }
 
 static int ascending(const void *a, const void *b) { return (*(double *)a > *(double *)b) - (*(double *)a < *(double *)b); }
@@ -72,8 +72,8 @@ static void http(int connections) {
   pthread_t threads[connections];
   began = now();
   for (int at = 0; at < connections; at++)
-    if (pthread_create(&threads[at], NULL, connection, NULL)) errx(1, "no thread");
-  for (int at = 0; at < connections; at++) pthread_join(threads[at], NULL);
+    if (pthread_create(&threads[at], nullptr, connection, nullptr)) errx(1, "no thread");
+  for (int at = 0; at < connections; at++) pthread_join(threads[at], nullptr);
   double took = now() - began;
   long samples = answered < SAMPLES_MAX ? answered : SAMPLES_MAX;
   qsort(latencies, samples, sizeof *latencies, ascending);
@@ -85,7 +85,7 @@ static void on_delivery(rd_kafka_t *client, const rd_kafka_message_t *record, vo
   delivered++;
 }
 
-// `settings` has names and values in turn, and ends with NULL.
+// `settings` has names and values in turn, and ends with nullptr.
 static rd_kafka_t *client_of(rd_kafka_type_t type, const char **settings) {
   char why[512];
   rd_kafka_conf_t *conf = rd_kafka_conf_new();
@@ -99,13 +99,13 @@ static rd_kafka_t *client_of(rd_kafka_type_t type, const char **settings) {
 
 static void produce(const char *address, const char *name, long in_flight) {
   const char *settings[] = {"bootstrap.servers", address, "socket.nagle.disable", "true", "acks", "all",
-                            "batch.num.messages", "100", NULL};
+                            "batch.num.messages", "100", nullptr};
   rd_kafka_t *client = client_of(RD_KAFKA_PRODUCER, settings);
-  rd_kafka_topic_t *topic = rd_kafka_topic_new(client, name, NULL);
+  rd_kafka_topic_t *topic = rd_kafka_topic_new(client, name, nullptr);
   static char value[RECORD_BYTES];
   for (long sent = 0; !began || now() < began + seconds;) {
     for (int at = 0; at < RECORDS; at++, sent++)
-      if (rd_kafka_produce(topic, 0, 0, value, sizeof value, NULL, 0, NULL)) errx(1, "the queue is full");
+      if (rd_kafka_produce(topic, 0, 0, value, sizeof value, nullptr, 0, nullptr)) errx(1, "the queue is full");
     // The first request waits for the connection, and is not measured.
     while (sent - delivered > (began ? in_flight - 1 : 0) * RECORDS) rd_kafka_poll(client, 100);
     if (!began) began = now();
@@ -117,8 +117,8 @@ static void produce(const char *address, const char *name, long in_flight) {
 static void fetch(const char *address, const char *name, long batches) {
   // One batch fits into a response. A full queue would pause the fetches.
   const char *settings[] = {"bootstrap.servers", address, "socket.nagle.disable", "true", "fetch.wait.max.ms", "10",
-                            "max.partition.fetch.bytes", "110000", "queued.max.messages.kbytes", "1000000", NULL};
-  rd_kafka_topic_t *topic = rd_kafka_topic_new(client_of(RD_KAFKA_CONSUMER, settings), name, NULL);
+                            "max.partition.fetch.bytes", "110000", "queued.max.messages.kbytes", "1000000", nullptr};
+  rd_kafka_topic_t *topic = rd_kafka_topic_new(client_of(RD_KAFKA_CONSUMER, settings), name, nullptr);
   double took = 0;
   for (; took < seconds; took += now() - began, count += batches - 1) {
     if (rd_kafka_consume_start(topic, 0, 0)) errx(1, "cannot consume");

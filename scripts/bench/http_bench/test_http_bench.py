@@ -167,6 +167,14 @@ class Bench(Cluster):
 @mark.parametrize("part", [Bench.load, Bench.registry, Bench.proxy])
 def test_every_request_of_the_benchmark_succeeds(part, case, size):
     harness.run(
-        "cc", "-O2", "-Wall", "-Werror", "-pthread", Path(__file__).with_name("client.c"), "-oclient", "-lrdkafka"
+        "cc",
+        "-std=gnu23",
+        "-O2",
+        "-Wall",
+        "-Werror",
+        "-pthread",
+        Path(__file__).with_name("client.c"),
+        "-oclient",
+        "-lrdkafka",
     )
     part(Bench(case, size))

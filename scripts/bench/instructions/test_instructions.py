@@ -278,7 +278,7 @@ def test_the_counts_of_a_transaction_in_a_cluster_are_near_the_stored_ones(case,
 @mark.needs("cc")
 def test_the_commits_that_arrive_during_a_sync_share_one_append_on_the_leader_and_a_follower(case):
     cluster = Cluster(case, settings=[*SETTINGS, *IN_A_CLUSTER])
-    run("cc", "-O2", "-shared", "-fPIC", Path(__file__).parents[1] / "slow_sync.c", "-o", "slow_sync.so")
+    run("cc", "-std=gnu23", "-O2", "-shared", "-fPIC", Path(__file__).parents[1] / "slow_sync.c", "-o", "slow_sync.so")
     for node in cluster.nodes:
         node.variables = {"LD_PRELOAD": str(case.home / "slow_sync.so"), "SLOW_SYNC_MICROS": "100000"}
     producers = start_with_producers(cluster, 10)

@@ -12,7 +12,11 @@ pub(super) fn hanging_library(dir: &Path) -> PathBuf {
     let source = dir.join("hang.c");
     let library = dir.join("hang.so");
     std::fs::write(&source, include_str!("hang.c")).unwrap();
-    let built = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl").status();
+    let built = Command::new("cc")
+        .args(["-std=gnu23", "-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .arg("-ldl")
+        .status();
     assert!(built.expect("a C compiler is installed").success());
     library
 }

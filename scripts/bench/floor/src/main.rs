@@ -6,14 +6,14 @@
 mod log;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;
 use kafka_protocol::messages::{
     add_partitions_to_txn_response as ap, api_versions_response as av, create_topics_response as ct,
     delete_topics_response as dt, find_coordinator_response as fc, metadata_response as md, produce_response as pr,
     txn_offset_commit_response as toc,
 };
-use kafka_protocol::protocol::{decode_request_header_from_buffer, Decodable, Encodable, StrBytes};
-use kafka_protocol::ResponseError;
+use kafka_protocol::protocol::{Decodable, Encodable, StrBytes, decode_request_header_from_buffer};
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
@@ -364,14 +364,18 @@ impl Broker {
                     let tv = StrBytes::from_static_str("transaction.version");
                     if self.tv >= 2 {
                         a = a
-                            .with_supported_features(vec![av::SupportedFeatureKey::default()
-                                .with_name(tv.clone())
-                                .with_min_version(if v < 4 { 1 } else { 0 })
-                                .with_max_version(2)])
-                            .with_finalized_features(vec![av::FinalizedFeatureKey::default()
-                                .with_name(tv)
-                                .with_min_version_level(2)
-                                .with_max_version_level(2)]);
+                            .with_supported_features(vec![
+                                av::SupportedFeatureKey::default()
+                                    .with_name(tv.clone())
+                                    .with_min_version(if v < 4 { 1 } else { 0 })
+                                    .with_max_version(2),
+                            ])
+                            .with_finalized_features(vec![
+                                av::FinalizedFeatureKey::default()
+                                    .with_name(tv)
+                                    .with_min_version_level(2)
+                                    .with_max_version_level(2),
+                            ]);
                     }
                     a = a.with_finalized_features_epoch(1);
                 }
@@ -417,10 +421,12 @@ impl Broker {
                     &MetadataResponse::default()
                         .with_cluster_id(Some(StrBytes::from_static_str("floor")))
                         .with_controller_id(1.into())
-                        .with_brokers(vec![md::MetadataResponseBroker::default()
-                            .with_node_id(1.into())
-                            .with_host(StrBytes::from_static_str("127.0.0.1"))
-                            .with_port(self.port as i32)])
+                        .with_brokers(vec![
+                            md::MetadataResponseBroker::default()
+                                .with_node_id(1.into())
+                                .with_host(StrBytes::from_static_str("127.0.0.1"))
+                                .with_port(self.port as i32),
+                        ])
                         .with_topics(ts),
                 )
             }
