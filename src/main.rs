@@ -8,17 +8,15 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
-/// [`MiMalloc`] asks for an alignment every time, which takes three times the instructions of a plain allocation.
+/// [`MiMalloc`], which also returns the pages of a huge block as soon as it is freed.
 struct Allocator;
 
-// SAFETY: every block comes from mimalloc, whose functions accept each other's blocks. All its blocks are aligned to a
-// word.
+// SAFETY: every block comes from `MiMalloc`, and goes back to it with the same layout.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let is_plain = layout.align() <= align_of::<usize>();
         // SAFETY: the caller keeps the contract of `alloc`.
-        unsafe { if is_plain { libmimalloc_sys::mi_malloc(layout.size()).cast() } else { MiMalloc.alloc(layout) } }
+        unsafe { MiMalloc.alloc(layout) }
     }
 
     #[inline]
