@@ -17,7 +17,7 @@ from pytest import mark
 from records import PARTITIONS, client_config, compare, read_all
 
 HERE = COMPAT / "standby"
-# The modules that require franz-go 1.22.3 and 1.22.5.
+# The modules that require franz-go 1.22.3 and the latest release.
 OLD_FRANZ_GO, NEW_FRANZ_GO = COMPAT / "go/franz-go", COMPAT / "fan-out/go"
 
 
@@ -143,6 +143,6 @@ def test_franz_go_before_1_22_5_can_give_up_a_commit_after_dialling_a_dead_node(
         it.child.stdin.close()
     assert [it.child.wait(120) for it in (old, new)] == [0, 0]
     gave_up = len(old.lines("unable to dial"))
-    say(f"of {count} commits, 1.22.3 gave up {gave_up}, and 1.22.5 {len(new.lines('failed'))}")
+    say(f"of {count} commits, 1.22.3 gave up {gave_up}, and the latest release {len(new.lines('failed'))}")
     assert 0 < gave_up == count - len(old.lines("committed"))
     assert len(new.lines("committed")) == count
