@@ -212,6 +212,6 @@ pub fn encode(topic: &str, partitions: &[i32]) -> Bytes {
 /// Returns the partitions of an assignment from [`encode`].
 fn owned(world: &World, assignment: &Bytes) -> Vec<TopicPartition> {
     let Some(rest) = assignment.get(2 + 4 + 2 + "in".len() + 4..) else { return Vec::new() };
-    let numbers = rest.chunks_exact(4).map(|raw| i32::from_be_bytes([raw[0], raw[1], raw[2], raw[3]]));
+    let numbers = rest.as_chunks().0.iter().copied().map(i32::from_be_bytes);
     numbers.take_while(|number| *number >= 0).map(|number| world.partition("in", number)).collect()
 }
