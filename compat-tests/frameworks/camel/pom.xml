@@ -12,12 +12,12 @@
     <dependency>
       <groupId>org.apache.camel</groupId>
       <artifactId>camel-main</artifactId>
-      <version>4.24.0</version>
+      <version>4.22.3</version>
     </dependency>
     <dependency>
       <groupId>org.apache.camel</groupId>
       <artifactId>camel-kafka</artifactId>
-      <version>4.24.0</version>
+      <version>4.22.3</version>
     </dependency>
   </dependencies>
 </project>

@@ -6,7 +6,7 @@
   <properties>
     <maven.compiler.source>25</maven.compiler.source>
     <maven.compiler.target>25</maven.compiler.target>
-    <quarkus.version>4.0.2.1</quarkus.version>
+    <quarkus.version>3.33.2</quarkus.version>
   </properties>
   <dependencyManagement>
     <dependencies>
