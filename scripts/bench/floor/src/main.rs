@@ -496,10 +496,8 @@ impl Broker {
                     .into_iter()
                     .map(|p| {
                         batches += 1;
-                        if keep {
-                            if let Some(b) = p.records {
-                                bufs.push(b);
-                            }
+                        if keep && let Some(b) = p.records {
+                            bufs.push(b);
                         }
                         let mut a = pr::PartitionProduceResponse::default()
                             .with_index(p.index)
