@@ -25,7 +25,7 @@ LINES = [
         "binary",
         'scripts/release/binary.sh "$KATOMIC_BIN"',
         marks=[mark.extended, RELEASE, mark.needs("ip")],
-        shows="The release binary has at most 64 MB, keeps its functions' names, and runs the README's example.",
+        shows="The release binary has at most 72 MB, keeps its functions' names, and runs the README's example.",
     ),
     stage(
         "million-aborts",

@@ -7,7 +7,8 @@ set -euo pipefail
 need readelf "apt-get install binutils"
 program=$(realpath "$1")
 bytes=$(stat -c %s "$program")
-[[ $bytes -le 64000000 || ${STATIC_PROFILE:-} = fast ]] || die "$program has $bytes bytes, more than 64 MB"
+# A quarter of the file is the names of functions, which hold their generic arguments.
+[[ $bytes -le 72000000 || ${STATIC_PROFILE:-} = fast ]] || die "$program has $bytes bytes, more than 72 MB"
 grep -q 'FUNC.*katomic.*server' <(readelf --wide --symbols "$program") || die "$program has no names of functions"
 echo "$("${@:2}" "$program" --version): $bytes bytes"
 "$ROOT/scripts/release/example.sh" "${@:2}" "$program" serve
