@@ -7,13 +7,14 @@ suite rust-rdkafka "$@"
 need cargo "the Rust toolchain (README.md)"
 need make "apt-get install make g++"
 
-# The crate is published with its tests. The version is that of the cases in rust/rdkafka.
-version=$(grep -A1 '^name = "rdkafka"' "$COMPAT/rust/rdkafka/Cargo.lock" | sed -n 's/^version = "\(.*\)"/\1/p')
+# The crate is published with its tests. Later releases start their own broker in Docker, and take no address.
+version=0.39.0
 source=$cache/rdkafka-$version
 if [ ! -e "$source" ]; then
-  manifest=$(cd "$COMPAT/rust/rdkafka" && cargo metadata --locked --format-version 1 |
-    python3 -c 'import json, sys; print(next(p["manifest_path"] for p in json.load(sys.stdin)["packages"] if p["name"] == "rdkafka"))')
-  cp -r "$(dirname "$manifest")" "$source"
+  # It downloads and unpacks the crate.
+  cargo info -q --registry crates-io "rdkafka@$version" >/dev/null || die "cargo could not download rdkafka $version"
+  unpacked=("${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/"rdkafka-$version")
+  cp -r "${unpacked[0]}" "$source"
 fi
 export CARGO_TARGET_DIR=$cache/target
 cd "$source"
