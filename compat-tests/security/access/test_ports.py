@@ -132,7 +132,8 @@ class TestPeers(Site):
         *members, other = nodes = [Node(self, number) for number in range(3)]
         for node in nodes:
             names = "subjectAltName=DNS:other" if node is other else HOSTS
-            issue(self.dir, f"n{node.id}", "/", names, "extendedKeyUsage=serverAuth")
+            # Without a subject the names must be critical (RFC 5280, section 4.2.1.6), which Python's client checks.
+            issue(self.dir, f"n{node.id}", "/", names.replace("=", "=critical,"), "extendedKeyUsage=serverAuth")
             self.start(node, members, "listener.security.protocol.map=SSL", "ssl.client.auth=required")
         issue(self.dir, "client", "/")
         assert all(is_served(node.ready().kafka, self.tls("client")) for node in members)
