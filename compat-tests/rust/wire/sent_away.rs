@@ -148,3 +148,25 @@ fn a_follower_keeps_its_clients_through_an_election_and_never_names_the_dead_lea
     assert_eq!((answered, named), (asked, found("a leader serves", || cluster.leader()) as i32));
     assert_eq!(closed_after(client, |_| Some(())), None);
 }
+
+#[test]
+fn only_librdkafka_loses_its_connection_in_place_of_not_coordinator_for_offset_fetch() {
+    let Some(cluster) = Cluster::start(&[]) else { return };
+    let leader = cluster.await_leader();
+    let follower = leader % 3 + 1;
+    let request = m::OffsetFetchRequest::default().with_group_id(m::GroupId(text("g"))).with_topics(None);
+    let code = |node, software| {
+        let mut client = cluster.connect(node).unwrap().introduced(software);
+        client.ask(&request, 7).map(|response| response.error_code)
+    };
+    for software in ["librdkafka", "confluent-kafka-python"] {
+        until("the leader answers", || code(leader, software) == Some(0));
+        assert_eq!(code(follower, software), None, "{software}");
+    }
+    for software in ["apache-kafka-java", "kgo", "sarama"] {
+        assert_eq!(code(follower, software), Some(E::NotCoordinator.code()), "{software}");
+    }
+    // librdkafka handles the error in its other requests.
+    let mut member = cluster.connect(follower).unwrap().introduced("librdkafka");
+    assert_eq!(heartbeat(&mut member), Some(E::NotCoordinator.code()));
+}

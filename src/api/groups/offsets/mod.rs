@@ -10,12 +10,14 @@
 //! - A partition that has no committed offset, or does not exist, returns −1 without an error, as in Kafka. The client
 //!   then follows `auto.offset.reset`. Metadata is never null: the protocol allows it, but some versions of sarama
 //!   cannot decode it.
+//! - librdkafka loses its connection in place of NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE for an OffsetFetch.
 //! - All groups of a request are submitted at once, in request order. A repeated group or partition is answered once,
 //!   for its first occurrence, so that a small request cannot cause a huge response.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -210,8 +212,18 @@ pub fn fetch(call: Call<'_>) -> Result<Reply, Malformed> {
         for Fetching { group, requested, found, answer } in fetching {
             groups.push(fetched(&log, group, requested, &found, answer.await.ok()?, code)?);
         }
-        Some(encode(&fetch_response(groups, version), version))
+        let must_close = caller.is_librdkafka() && groups.iter().any(|group| stalls_librdkafka(group.code));
+        (!must_close).then(|| encode(&fetch_response(groups, version), version))
     }))
+}
+
+/// Returns whether librdkafka gives an OffsetFetch up after this error code, although another node could answer.
+///
+/// Its consumer then keeps its new partitions, but reads none of them until the next rebalance. After a lost connection
+/// it looks for the coordinator and asks again. See `rd_kafka_handle_OffsetFetch` and
+/// `rd_kafka_assignment_apply_offsets` in its source.
+fn stalls_librdkafka(code: i16) -> bool {
+    [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable].iter().any(|error| error.code() == code)
 }
 
 /// Returns the groups of a request of any version, without repeats.
