@@ -18,17 +18,18 @@ PROTOCOLS = {
 }
 
 
+@mark.parametrize("settings", [[], ["katomic.proxy=true"]], ids=["direct", "proxy"])
 @mark.parametrize("protocol", PROTOCOLS)
-def test_the_consumer_reads_from_its_committed_offset(protocol, case):
-    cluster = Cluster(case).start()
+def test_the_consumer_reads_from_its_committed_offset(protocol, settings, case):
+    cluster = Cluster(case, settings=settings).start()
     cluster.cli("topic", "create", "orders", "--partitions", 1)
     cluster.cli("topic", "produce", "orders", stdin="old\nnew\n")
-    settings = {"bootstrap.servers": cluster.bootstrap, "group.id": "billing"}
-    earlier = Consumer(settings)
+    client = {"bootstrap.servers": cluster.bootstrap, "group.id": "billing"}
+    earlier = Consumer(client)
     earlier.commit(offsets=[TopicPartition("orders", 0, 1)], asynchronous=False)
     earlier.close()
 
-    consumer, assignments = Consumer(settings | PROTOCOLS[protocol]), []
+    consumer, assignments = Consumer(client | PROTOCOLS[protocol]), []
     case.callback(consumer.close)
 
     def on_assign(_, partitions):
