@@ -47,7 +47,7 @@ class FailoverTest {
             } catch (Exception error) {
                 throw new AssertionError(error);
             }
-        });
+        }, Kit.OWN_THREAD);
     }
 
     private static void join(CompletableFuture<Void> step) throws Exception {

@@ -16,6 +16,7 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Predicate;
@@ -44,6 +45,8 @@ final class Kit {
     private static final short REPLICAS = Short.parseShort(System.getenv("REPLICAS"));
 
     static final Duration DEADLINE = Duration.ofSeconds(60);
+    /** For tasks that block. On two cores, the common pool has one thread, so the second task would not start. */
+    static final Executor OWN_THREAD = task -> Thread.ofPlatform().daemon().start(task);
 
     private Kit() {}
 

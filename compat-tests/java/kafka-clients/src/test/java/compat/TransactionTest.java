@@ -36,7 +36,7 @@ class TransactionTest {
             } catch (Exception error) {
                 throw new IllegalStateException(error);
             }
-        });
+        }, Kit.OWN_THREAD);
     }
 
     private static void join(CompletableFuture<Void> work) throws Exception {
