@@ -139,7 +139,9 @@ impl Control {
         pacing.queued = in_a_row(pacing.queued, has_queue && can_give && !is_draining);
         pacing.clear = in_a_row(pacing.clear, !has_queue);
         pacing.unneeded = in_a_row(pacing.unneeded, !tick.has_waited && !has_queue);
-        if has_queue && (delivered > pacing.capacity || !can_give) {
+        // The first estimate is too high if many clients have just connected, because their handshakes count as
+        // delivered at once. Even the lowest rate could then keep the queue full, so draining corrects the estimate.
+        if has_queue && (delivered > pacing.capacity || !can_give || is_draining) {
             pacing.capacity += (delivered - pacing.capacity) / MEAN_TICKS as f64;
         }
         if has_queue && pacing.hold == 0 {
@@ -284,7 +286,33 @@ mod tests {
                 ..Tick::default()
             });
         }
-        assert_eq!((control.readers_rate(), control.paces_watched()), (Some(RATE_MIN * NETWORK), true));
+        assert_eq!((control.readers_rate().map(f64::round), control.paces_watched()), (Some(RATE_MIN * NETWORK), true));
+    }
+
+    #[test]
+    fn the_sockets_of_a_crowd_empty_although_the_first_estimate_of_the_capacity_is_too_high() {
+        let (mut control, mut underway, mut pause) = (Control::default(), 0.7 * NETWORK, Duration::ZERO);
+        for count in 0..5 * TICKS_A_SECOND {
+            let fetched = if pause.is_zero() { control.readers_rate().unwrap_or(NETWORK) } else { 0.0 };
+            let delivered = NETWORK.min(fetched + underway / TICK.as_secs_f64());
+            underway += (fetched - delivered) * TICK.as_secs_f64();
+            let handshakes = if count < QUEUE_TICKS { 0.4 * NETWORK } else { 0.0 };
+            let has_queue = underway / NETWORK > QUEUE_MAX.as_secs_f64();
+            let tick = Tick {
+                delivered: delivered + handshakes,
+                written: fetched + handshakes,
+                fetched,
+                unpaced: handshakes,
+                watched: fetched,
+                has_waited: count >= QUEUE_TICKS,
+                signal: Signal { has_queue, underway: underway as u64, ..Signal::default() },
+                limit: None,
+            };
+            pause = pause.saturating_sub(TICK).max(control.after(&tick));
+            let wait = Duration::from_secs_f64(underway.max(0.0) / NETWORK);
+            assert!(count < 3 * TICKS_A_SECOND || wait < Duration::from_millis(20), "tick {count}: {wait:?}");
+        }
+        assert!(control.paces_watched() && control.fetched() > 0.85 * NETWORK, "{}", control.fetched());
     }
 
     #[test]
