@@ -15,10 +15,10 @@ const FIRST_BYTES: usize = 256 << 10;
 const MEASURED_BYTES_MIN: usize = FIRST_BYTES / 2;
 /// The lowest limit afterwards. Kafka returns as much for one partition.
 const BYTES_MIN: usize = 1 << 20;
-/// A proxy's buffer or a policer's burst can hide a slow network from a small response. So the limit is at most
-/// `GROWTH_MAX` times the largest response so far, or this size.
+/// A proxy's buffer or a policer's burst can hide a slow network from a small response: Linux gives even a slow
+/// receiver 3 to 4 MB. So the limit is at most `GROWTH_MAX` times the largest response so far, or this size.
 const SECOND_BYTES: usize = 8 << 20;
-const GROWTH_MAX: usize = 4;
+const GROWTH_MAX: usize = 2;
 
 /// The limit of one connection. There is none until [`ResponseSize::begin`].
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ mod tests {
         let size = ResponseSize::default();
         size.begin();
         assert_eq!(limits(&size, [3.0; 3]), [0.25, 3.0, 3.0]);
-        assert_eq!(limits(&size, [f64::INFINITY; 5]), [3.0, 7.0, 25.25, 50.0, 50.0]);
+        assert_eq!(limits(&size, [f64::INFINITY; 5]), [3.0, 7.0, 14.0, 27.75, 50.0]);
         assert_eq!(limits(&size, [0.25; 3]), [50.0, 1.0, 1.0]);
     }
 
@@ -93,7 +93,7 @@ mod tests {
         size.begin();
         assert_eq!(limits(&size, [f64::INFINITY; 2]), [0.25, 8.0]);
         for _ in 0..100 {
-            assert_eq!(size.next_limit(), 32 << 20);
+            assert_eq!(size.next_limit(), 16 << 20);
             size.add(20_000, Duration::from_millis(100));
         }
     }
