@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use super::harness::http::has_status;
+use super::harness::http::{has_status, page_of};
 use super::harness::{Machine, Node, copy, is_foreign, katomic, until};
 
 const DETOUR: &str = "a member calls from an address that DNS lacks";
@@ -62,11 +62,15 @@ fn a_member_is_reached_at_the_address_from_which_it_calls_until_its_name_works()
     until("the other follower reaches it too", || {
         katomic("cluster status").admin(&named.second.admin).run().is_ok && named.second.log().contains(DETOUR)
     });
-    assert!(has_status(&named.member.admin, "ready") && !has_status(&named.member.admin, "ready?in_sync=true"));
+    // The leader sees that the member has the entries before the member has applied them.
+    until("the member is ready", || has_status(&named.member.admin, "ready"));
+    let (code, page) = page_of(&named.member.admin, "/v1/status/ready?in_sync=true").unwrap();
+    assert!(code == 503 && page.contains("its name does not lead to it yet"), "{code} {page}");
 
     named.member.terminate();
     named.member.start(&named.member_at("127.0.0.2"));
     until("the member is in sync under its name", || named.status().is_some());
+    until("the member is ready again", || has_status(&named.member.admin, "ready"));
     assert!(has_status(&named.member.admin, "ready?in_sync=true"));
 }
 
