@@ -37,7 +37,8 @@ def load_katomic(name: str, program: str, variables: dict[str, str]) -> None:
     with tempfile.TemporaryDirectory(dir=".") as folder:
         files = Path(folder, "files").absolute()
         run("env", f"KATOMIC_STATIC={program}", ROOT / "docker/image.sh", files)
-        for library in re.findall(r"/\S+", run("ldd", program)):
-            run("install", "-D", library, f"{files}{library}")
+        # The image lacks this machine's ld.so.cache, so the libraries go where the loader always searches.
+        for wanted, found in re.findall(r"(?:(\S+) => )?(/\S+)", run("ldd", program)):
+            run("install", "-D", found, f"{files}{Path('/usr/lib', wanted or found)}")
         environment = ["PATH=/usr/bin", *map("=".join, variables.items())]
         load(name, files, {"User": "101:101", "Entrypoint": ["/usr/bin/katomic"], "Cmd": ["serve"], "Env": environment})
