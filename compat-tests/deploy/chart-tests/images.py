@@ -38,6 +38,7 @@ def load_katomic(name: str, program: str, variables: dict[str, str]) -> None:
         files = Path(folder, "files").absolute()
         run("env", f"KATOMIC_STATIC={program}", ROOT / "docker/image.sh", files)
         # The image lacks this machine's ld.so.cache, so the libraries go where the loader always searches.
+        # The loader itself has an absolute path, which it keeps.
         for wanted, found in re.findall(r"(?:(\S+) => )?(/\S+)", run("ldd", program)):
             run("install", "-D", found, f"{files}{Path('/usr/lib', wanted or found)}")
         environment = ["PATH=/usr/bin", *map("=".join, variables.items())]
