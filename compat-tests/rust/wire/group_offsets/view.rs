@@ -218,7 +218,9 @@ fn a_commit_wakes_a_session_that_has_the_offsets_topic_beside_another() {
     let woken = reader.receive::<m::FetchRequest>(13).unwrap().1.responses;
     assert!(woken.len() == 1 && monitor.take(&woken[0].partitions[0]) && monitor.offsets.len() == 1);
     client.produce(&topic, batch(NO_PID, -1, &["x"]));
-    let both = reader.ask(&next.with_session_epoch(3), 13).unwrap().responses;
+    let mut both = reader.ask(&next.with_session_epoch(3), 13).unwrap().responses;
+    // An idle partition comes last if the fetch begins between the write's acknowledgement and its wake-up.
+    both.sort_by_key(|it| it.topic_id == woken[0].topic_id);
     assert_eq!(records_of(both[0].partitions[0].records.clone().unwrap()), [(0, "x".to_owned())]);
     assert_eq!(both[1], woken[0], "the client has not moved its fetch offset");
 }
