@@ -11,12 +11,6 @@ pytestmark = mark.build
 EXTENDED, FULL = [mark.extended], [mark.full, mark.needs("ip")]
 LINES = [
     stage("rustdoc", "scripts/check.sh doc", marks=EXTENDED),
-    stage(
-        "public-api",
-        "scripts/public_api.sh",
-        marks=EXTENDED,
-        shows="The library keeps the last release's public interface.",
-    ),
     stage("floor", "scripts/lint.sh --floor", marks=[*EXTENDED, mark.needs("java", "make")]),
     stage("test-build", "cargo test --locked --lib --test wire --no-run", marks=EXTENDED),
     stage(

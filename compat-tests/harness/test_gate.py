@@ -45,7 +45,7 @@ def test_debug_build(binary):
 
 # The JVMs and nodes of other stages would starve the clusters that these tests run in real time.
 @mark.alone
-@mark.stage("tests", only=("", "testing:: public_paths"))
+@mark.stage("tests", only=("", "testing:: releases::"))
 @mark.needs("jq", "openssl")
 @mark.budget(1080)
 def test_the_readmes_test_command(size):

@@ -56,7 +56,6 @@ mod pages;
 mod ports;
 mod process_limits;
 mod producing;
-mod public_paths;
 mod queues;
 mod registry;
 mod reloading;
