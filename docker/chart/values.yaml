@@ -125,7 +125,8 @@ networkPolicy:
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 2Gi}
-# How long an update waits after a pod is ready.
+# How long an update waits after a pod is ready. This needs Kubernetes 1.34 or later: older versions wait only until
+# the pod is ready, which means that its node is in sync.
 minReadySeconds: 30
 podSecurityContext:
   runAsNonRoot: true

@@ -112,6 +112,14 @@ def test_the_package_has_the_crates_version_and_works_as_a_dependency(version, t
     assert "alert: KatomicNodeDown" in done.stdout, done.stderr
 
 
+def test_the_wait_between_pods_names_the_oldest_kubernetes_that_has_it():
+    """Before 1.34, the controller ignores minReadySeconds in an update of parallel pods. The chart still installs."""
+    (comment,) = re.findall(r"((?:#.*\n)+)minReadySeconds:", run(helm(), "show", "values", CHART))
+    assert "Kubernetes 1.34" in comment
+    rendered = run(helm(), "template", "katomic", CHART, "--kube-version=1.33.0")
+    assert "podManagementPolicy: Parallel" in rendered and "/v1/status/ready?in_sync=true" in rendered
+
+
 SCRAM, INSIDE = "SCRAM-SHA-256,SCRAM-SHA-512", f"internal://katomic-1.katomic.{NAMESPACE}.svc:9092"
 ADVERTISED = "advertise_kafka_addr"
 WORKING = {
