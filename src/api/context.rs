@@ -6,9 +6,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use kafka_protocol::protocol::Decodable;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::{RecvError, TryRecvError};
 
 pub use super::reply::{Encoded, Malformed, Reply, answered, encode};
-use super::{Api, spans};
+use super::{Answer, Api, Close, spans};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Handling;
 pub use crate::read::{FileRange, ReadPiece};
@@ -75,7 +76,8 @@ impl Call<'_> {
         }
     }
 
-    /// Submits a request to the leader and encodes the result with `respond`. None closes the connection.
+    /// Submits a request to the leader and encodes the result with `respond`, which returns None for a response that
+    /// does not belong to its request.
     ///
     /// A result that is ready at once, such as a refusal or a staged batch's ack, is encoded without a task switch.
     pub fn answer(
@@ -92,10 +94,27 @@ impl Call<'_> {
         respond: impl FnOnce(Response) -> Option<Encoded> + Send + 'static,
     ) -> Reply {
         match receiver.try_recv() {
-            Ok(response) => answered(respond(response)),
-            Err(oneshot::error::TryRecvError::Closed) => Reply::later(std::future::ready(None)),
-            Err(oneshot::error::TryRecvError::Empty) => Reply::later(async move { respond(receiver.await.ok()?) }),
+            Ok(response) => answered(encoded_by(respond, response)),
+            Err(TryRecvError::Closed) => Reply::close(Close::LeaderChanged),
+            Err(TryRecvError::Empty) => {
+                Reply::later(async move { encoded_by(respond, receiver.await.map_err(|_| Close::LeaderChanged)?) })
+            }
         }
+    }
+}
+
+/// Passes every response to `respond`, which may have more to do than to encode it.
+fn encoded_by(respond: impl FnOnce(Response) -> Option<Encoded>, response: Response) -> Answer {
+    let reason = if matches!(response, Response::Close) { Close::LateRequest } else { Close::Internal };
+    respond(response).ok_or(reason)
+}
+
+/// Waits for the leader's response. A leader whose term ends drops the requests that it has not answered.
+pub async fn decided(receiver: impl Future<Output = Result<Response, RecvError>>) -> Result<Response, Close> {
+    match receiver.await {
+        Ok(Response::Close) => Err(Close::LateRequest),
+        Ok(response) => Ok(response),
+        Err(_) => Err(Close::LeaderChanged),
     }
 }
 

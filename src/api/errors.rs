@@ -13,11 +13,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::catalog::{Role, role};
 use super::{metrics, spans};
 use crate::leader::request::Caller;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::{HAS_JAVAS_ABORTABLE_ERRORS, RECOVERS_ONLY_FROM_FENCING};
 use crate::types::Refusal;
-
-/// The name that the Java client and its descendants send as `client_software_name`.
-pub const JAVA: &str = "apache-kafka-java";
 
 /// First OffsetCommit version with which members of consumer groups commit (KIP-848).
 const COMMIT_MEMBER_EPOCH: i16 = 9;
@@ -258,8 +255,8 @@ fn lost(api: ApiKey, version: i16, caller: &Caller) -> E {
         // Only EndTxn reports a lost transaction. In other APIs some clients recover from those codes and commit.
         return E::InvalidTxnState;
     }
-    let java = caller.library() == Library::Java;
-    if caller.client_id.contains("-StreamThread-") {
+    let java = caller.has(HAS_JAVAS_ABORTABLE_ERRORS);
+    if caller.has(RECOVERS_ONLY_FROM_FENCING) {
         fenced(api, version)
     } else if version >= 5 || (version == 4 && java) {
         E::TransactionAbortable

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{ApiKey, RequestHeader};
 use kafka_protocol::protocol::decode_request_header_from_buffer;
 
 use super::catalog::{CATALOG, Spec};
-use super::{Malformed, Reply, schema};
+use super::{Close, Malformed, Reply, schema};
 use crate::config::log_throttle::LogThrottle;
 use crate::traces::RequestTrace;
 
@@ -42,8 +42,19 @@ pub enum Fault {
     #[error(transparent)]
     Body(#[from] Malformed),
     /// The client has not logged in, or its login is over.
-    #[error("{0}")]
-    Login(&'static str),
+    #[error("{1}")]
+    Login(Close, &'static str),
+}
+
+impl Fault {
+    /// Returns the reason for the close.
+    pub fn reason(&self) -> Close {
+        match self {
+            Self::UnknownApi(_) | Self::UnsupportedVersion { .. } => Close::Unsupported,
+            Self::Short(_) | Self::Header { .. } | Self::Body(_) => Close::Malformed,
+            Self::Login(reason, _) => *reason,
+        }
+    }
 }
 
 /// A request frame whose API and version are served.

@@ -4,7 +4,7 @@
 //! - `redpanda_kafka_request_latency_seconds{redpanda_request}` for produce and consume, without a fetch's long poll.
 //! - Bytes and records per topic.
 //! - `katomic_api_errors_total{api,error}` and `katomic_api_unsupported_total{api}`.
-//! - `katomic_fetch_holds_total{result}` and `katomic_clients_sent_away_total{cause}`.
+//! - `katomic_fetch_holds_total{result}`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -36,23 +36,6 @@ static CONSUME: LazyLock<Histogram> =
 static HOLDS: LazyLock<[Counter; 2]> =
     LazyLock::new(|| ["timed_out", "released"].map(|result| counter!("katomic_fetch_holds_total", "result" => result)));
 static TOPICS: LazyLock<RwLock<BTreeMap<TopicId, Arc<TopicMetrics>>>> = LazyLock::new(RwLock::default);
-
-/// Why a node has closed a connection that it could not serve.
-#[derive(Clone, Copy)]
-pub(super) enum SentAway {
-    NoLeader,
-    WrongNode,
-    DiskStalled,
-}
-
-pub(super) fn count_sent_away(cause: SentAway, connections: usize) {
-    let cause = match cause {
-        SentAway::NoLeader => "no_leader",
-        SentAway::WrongNode => "wrong_node",
-        SentAway::DiskStalled => "disk_stalled",
-    };
-    counter!("katomic_clients_sent_away_total", "cause" => cause).increment(connections as u64);
-}
 
 /// Converts an API name to Redpanda's spelling, such as `list_offsets`.
 fn snake(name: &str) -> String {
@@ -204,10 +187,7 @@ fn page_of(exists: impl Fn(TopicId) -> bool) -> String {
 
 /// Registers the help texts of the metrics that this file records.
 pub(crate) fn describe_metrics() {
-    describe_counter!("katomic_clients_sent_away_total", "Connections that this node could not serve, by cause");
-    for cause in [SentAway::NoLeader, SentAway::WrongNode, SentAway::DiskStalled] {
-        count_sent_away(cause, 0);
-    }
+    super::close::describe_metrics();
     describe_counter!("redpanda_rpc_request_errors_total", "Requests that got an error or no response");
     describe_histogram!("redpanda_kafka_handler_latency_seconds", Unit::Seconds, "Time in a handler, by Kafka API");
     describe_histogram!(

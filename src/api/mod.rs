@@ -9,7 +9,8 @@
 //!
 //! The files form layers, which `layers.txt` lists and a test enforces. No file imports from a later layer:
 //!
-//! 1. The protocol: [`schema`], the `catalog` of APIs, `frame`, `reply`, and [`errors`] with `metrics` and [`spans`].
+//! 1. The protocol: [`schema`], the `catalog` of APIs, `frame`, `reply`, `close`, and [`errors`] with `metrics` and
+//!    [`spans`].
 //! 2. What the subjects share: `settings`, the cluster's [`view`], `resources` and [`upstream`].
 //! 3. A handler's context: [`Api`] in `connection`, and [`Call`] in [`context`].
 //! 4. The authorization `rules`.
@@ -40,6 +41,7 @@
 //!    `compat-tests/run.sh rust/wire --target kafka`.
 
 mod catalog;
+mod close;
 pub mod cluster;
 pub mod configs;
 mod connection;
@@ -80,13 +82,14 @@ pub use self::{
 };
 
 pub use crate::leader::request::Caller;
+pub use close::Close;
 pub use connection::Api;
 pub use context::{Call, FileRange, Handler, ReadPiece, TopicRef};
 pub(crate) use dispatch::session::{Session, Unanswered};
 pub use frame::{Called, Fault, Frame};
 #[cfg(test)]
 pub use reply::whole;
-pub use reply::{Encoded, Malformed, Reply, encode};
+pub use reply::{Answer, Encoded, Malformed, Reply, encode};
 pub(crate) use rules::subjects::RegistryAccess;
 pub use security::acls;
 pub use settings::ApiSettings;

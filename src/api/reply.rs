@@ -5,25 +5,51 @@ use std::pin::Pin;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 
+use super::close::Close;
 use crate::read::ReadPiece;
 
 /// A response body as a list of pieces, without the size and the response header.
 pub type Encoded = Vec<ReadPiece>;
 
+/// A response, or why the connection is closed in its place.
+pub type Answer = Result<Encoded, Close>;
+
 /// How a request is answered.
 pub enum Reply {
-    /// No response is sent (Produce with acks=0). False closes the connection, the only way to report an error.
-    Silent(Pin<Box<dyn Future<Output = bool> + Send>>),
+    /// No response is sent (Produce with acks=0). A close is the only way to report an error.
+    Silent(Pin<Box<dyn Future<Output = Result<(), Close>> + Send>>),
     /// The response is ready.
     Now(Encoded),
-    /// The response comes from a future. None closes the connection.
-    Later(Pin<Box<dyn Future<Output = Option<Encoded>> + Send>>),
+    /// The response is ready, and the connection is closed once it is written.
+    Last(Encoded, Close),
+    /// The response comes from a future.
+    Later(Pin<Box<dyn Future<Output = Answer> + Send>>),
 }
 
 impl Reply {
     /// Wraps a future that produces the response.
-    pub fn later(answer: impl Future<Output = Option<Encoded>> + Send + 'static) -> Self {
+    pub fn later(answer: impl Future<Output = Answer> + Send + 'static) -> Self {
         Reply::Later(Box::pin(answer))
+    }
+
+    /// Closes the connection without a response.
+    pub fn close(reason: Close) -> Self {
+        Self::later(std::future::ready(Err(reason)))
+    }
+
+    /// Sends no response, and closes the connection unless the Produce has succeeded.
+    pub fn silent(has_succeeded: bool) -> Self {
+        Reply::Silent(Box::pin(std::future::ready(if has_succeeded { Ok(()) } else { Err(Close::ProduceFailed) })))
+    }
+
+    /// Changes the response. None means that the handler has written a response that cannot be read.
+    pub(super) fn map(self, change: impl FnOnce(Encoded) -> Option<Encoded> + Send + 'static) -> Self {
+        match self {
+            Reply::Now(encoded) => answered(change(encoded).ok_or(Close::Internal)),
+            Reply::Last(encoded, reason) => change(encoded).map_or(Self::close(reason), |it| Reply::Last(it, reason)),
+            Reply::Later(response) => Self::later(async move { change(response.await?).ok_or(Close::Internal) }),
+            silent @ Reply::Silent(_) => silent,
+        }
     }
 
     /// Encodes a response that is ready.
@@ -44,20 +70,17 @@ pub struct Malformed {
     pub reason: String,
 }
 
-/// Wraps an encoded response in a reply. None closes the connection.
-pub fn answered(encoded: Option<Encoded>) -> Reply {
-    match encoded {
-        Some(encoded) => Reply::Now(encoded),
-        None => Reply::later(std::future::ready(None)),
-    }
+/// Wraps a response, or a close, in a reply.
+pub fn answered(answer: Answer) -> Reply {
+    answer.map_or_else(Reply::close, Reply::Now)
 }
 
-/// Waits for the response. Returns None if there is none.
-pub(super) async fn finished(reply: Reply) -> Option<Encoded> {
+/// Waits for the response of a request that has one.
+pub(super) async fn finished(reply: Reply) -> Answer {
     match reply {
-        Reply::Now(encoded) => Some(encoded),
+        Reply::Now(encoded) | Reply::Last(encoded, _) => Ok(encoded),
         Reply::Later(answer) => answer.await,
-        Reply::Silent(_) => None,
+        Reply::Silent(_) => Err(Close::Internal),
     }
 }
 

@@ -222,11 +222,10 @@ async fn read(stream: &mut ReadHalf) -> io::Result<Bytes> {
 
 /// Builds an ApiVersions request in the client's name, because some error codes depend on the client's software.
 fn greeting(caller: &Caller) -> Bytes {
-    let software = if caller.software.is_empty() { "unknown" } else { &*caller.software };
+    let [name, version] = caller.software.sent().unwrap_or(["unknown"; 2]);
     let body = ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_string(software.to_owned()))
-        // The name already says whether it is a librdkafka before version 2.
-        .with_client_software_version(StrBytes::from_static_str("2"));
+        .with_client_software_name(StrBytes::from_string(name.to_owned()))
+        .with_client_software_version(StrBytes::from_string(version.to_owned()));
     frame(ApiKey::ApiVersions, 3, 0, caller, &[(RELAYED_TAG, Bytes::new())], |out| {
         body.encode(out, 3).expect("version 3 has these fields");
     })

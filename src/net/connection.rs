@@ -7,7 +7,7 @@
 //! Requests are called in arrival order, and responses leave in that order. Only the oldest pending request is polled.
 //! The others still make progress, because the leader works without being polled.
 //!
-//! A connection closes after a malformed request, a request that cannot be answered, the end of input, or a shutdown.
+//! A connection closes after a malformed request, a reply that says so, the end of input, or a shutdown.
 //! It then stops reading, sends the responses to the earlier requests, and ends. With a ShareFetch pending, the end of
 //! input closes it at once.
 
@@ -23,16 +23,15 @@ use std::sync::atomic::AtomicUsize;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use socket2::SockRef;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Sleep;
 
-use super::end::End;
+use super::end::{self, End};
 use super::frame::{Event, FrameReader};
 use super::stream::Stream;
 use super::write_queue::WriteQueue;
 use super::{METRICS, NetSettings, Service};
-use crate::api::{Called, Caller, Encoded, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
+use crate::api::{Answer, Called, Caller, Close, Frame, ReadPiece, Reply, metrics as api_metrics, spans};
 use crate::config::limits::{BUDGET_WAIT_MS_MAX, OUTBOX_BYTES_MAX, PIPELINE_BYTES_MAX, PIPELINE_REQUESTS_MAX};
 use crate::config::log_throttle::LogThrottle;
 use crate::traces::{Moment, RequestTrace};
@@ -98,8 +97,7 @@ pub struct Connection<S> {
     ready_bytes: usize,
     /// Why the connection is closing. Once it is set, nothing more is read.
     ending: Option<End>,
-    /// Whether dropping the connection resets it, as when its client is sent away. If a connection is merely closed
-    /// before its first response, franz-go takes that for a missing login, and fails the request instead of retrying.
+    /// Whether dropping the connection [resets](Close::resets) it, as when the node sends all its clients away.
     is_reset: bool,
     /// When a byte last moved in either direction.
     last_active: Instant,
@@ -157,7 +155,7 @@ impl<S: Service> Connection<S> {
     /// Makes all possible progress. Returns ready when the connection is finished.
     fn poll_all(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), io::Error>> {
         if self.ending.is_none() && self.stopped.as_mut().poll(cx).is_ready() {
-            self.ending = Some(End::Stopping);
+            self.ending = Some(Close::Stopping.into());
         }
         loop {
             let mut progress = false;
@@ -183,7 +181,7 @@ impl<S: Service> Connection<S> {
                 }
             }
             let locks_records = |next: &PendingRequest| crate::api::APIS[next.called.row].ends_with_client();
-            if matches!(self.ending, Some(End::ByClient | End::Socket(_))) && self.queue.iter().any(locks_records) {
+            if matches!(self.ending, Some(End::ByClient | End::Lost(_))) && self.queue.iter().any(locks_records) {
                 return Poll::Ready(Ok(()));
             }
             if self.ending.is_some() && self.queue.is_empty() && self.write_queue.is_done() {
@@ -208,7 +206,7 @@ impl<S: Service> Connection<S> {
                 Ok(Poll::Pending) => break,
                 Ok(Poll::Ready(answer)) => answer,
                 Err(panic) => {
-                    self.drop_queue(End::Panic(panic_message(panic.as_ref())));
+                    self.drop_queue(End::closed(Close::Internal, panic_message(panic.as_ref())));
                     return true;
                 }
             };
@@ -227,16 +225,16 @@ impl<S: Service> Connection<S> {
                 spans::answered(traced, &done.called, &self.caller, self.peer, took, slow);
             }
             match answer {
-                Some(body) if body.is_empty() => {}
-                Some(body) => {
+                Ok(body) if body.is_empty() => {}
+                Ok(body) => {
                     if self.write_queue.bytes() == 0 {
                         self.last_taken = Instant::now();
                     }
                     let is_fetch = crate::api::APIS[done.called.row].is_fetch();
                     self.write_queue.push(done.called.correlation_id, done.called.header_version, is_fetch, body);
                 }
-                None => {
-                    self.drop_queue(End::Unanswerable { api: crate::api::APIS[done.called.row].name });
+                Err(reason) => {
+                    self.drop_queue(End::closed(reason, crate::api::APIS[done.called.row].name));
                     return true;
                 }
             }
@@ -339,11 +337,15 @@ impl<S: Service> Connection<S> {
         tracing::trace!(peer = %self.peer, api = frame.api(), bytes = share.num_permits(), "request");
         let (service, caller, trail) = (&self.service, &mut self.caller, frame.trail().cloned());
         let call = || spans::errors_noted(trail.as_ref(), || service.call(caller, frame));
-        let called =
-            catch_unwind(AssertUnwindSafe(call)).map_err(|panic| End::Panic(panic_message(panic.as_ref())))??;
+        let called = catch_unwind(AssertUnwindSafe(call))
+            .map_err(|panic| End::closed(Close::Internal, panic_message(panic.as_ref())))??;
         self.queue_bytes += share.num_permits();
+        if let Reply::Last(_, reason) = called.reply {
+            // A reset could discard the response.
+            (self.ending, self.is_reset) = (Some(reason.into()), false);
+        }
         let ready_bytes = match &called.reply {
-            Reply::Now(body) => body.iter().map(ReadPiece::bytes_held).sum(),
+            Reply::Now(body) | Reply::Last(body, _) => body.iter().map(ReadPiece::bytes_held).sum(),
             Reply::Later(_) | Reply::Silent(_) => 0,
         };
         self.ready_bytes += ready_bytes;
@@ -361,18 +363,18 @@ impl<S: Service> Connection<S> {
             let still = self.last_active.elapsed();
             let stalled = self.reader.is_inside_a_frame() && self.queue.is_empty() && self.parked.is_none();
             let is_idle = self.queue.is_empty() && self.parked.is_none() && self.write_queue.is_done();
-            let end = if let Some(why) = self.service.login_ended(is_idle) {
-                Some(End::Login(why))
+            let end = if let Some(fault) = self.service.login_ended(is_idle) {
+                Some(fault.into())
             } else if is_idle && self.service.is_client_stuck() {
-                Some(End::ClientStuck)
+                Some(Close::StuckProducer.into())
             } else if self.reader.waits_for_budget() && still >= Duration::from_millis(BUDGET_WAIT_MS_MAX) {
-                Some(End::Overloaded)
+                Some(Close::Overloaded.into())
             } else if self.write_queue.bytes() > 0 && self.last_taken.elapsed() >= self.unread_timeout() {
-                Some(End::NotReading(self.unread_timeout()))
+                Some(End::after(Close::NotReading, self.unread_timeout()))
             } else if stalled && still >= self.settings.stall_timeout {
-                Some(End::Stalled(self.settings.stall_timeout))
+                Some(End::after(Close::Stalled, self.settings.stall_timeout))
             } else if self.queue.is_empty() && self.parked.is_none() && still >= self.settings.idle_timeout {
-                Some(End::Idle(self.settings.idle_timeout))
+                Some(End::after(Close::Idle, self.settings.idle_timeout))
             } else {
                 None
             };
@@ -399,13 +401,9 @@ impl<S: Service> Future for Connection<S> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let result = ready!(self.poll_all(cx));
-        let (peer, client_id) = (self.peer, &*self.caller.client_id);
-        match (result, &self.ending) {
-            (Err(error), _) => tracing::debug!(%peer, client_id, %error, "connection lost"),
-            (Ok(()), Some(end)) => end.log(peer, client_id),
-            (Ok(()), None) => {}
-        }
-        self.is_reset = matches!(self.ending, Some(End::Unanswerable { .. })) && self.service.turns_clients_away();
+        let end = self.ending.take().or(result.err().map(End::Lost)).unwrap_or(End::ByClient);
+        end.record(self.peer, &self.caller.client_id);
+        self.is_reset &= end.resets();
         if !self.is_reset {
             // TLS sends its closing alert if the socket takes it at once.
             let _ = Pin::new(self.stream.io()).poll_shutdown(cx);
@@ -418,8 +416,7 @@ impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
         if let Some(socket) = self.socket.filter(|_| self.is_reset) {
             // SAFETY: `self.stream` owns the descriptor, and is dropped after this.
-            let socket = unsafe { BorrowedFd::borrow_raw(socket) };
-            let _ = SockRef::from(&socket).set_linger(Some(Duration::ZERO));
+            end::reset(&unsafe { BorrowedFd::borrow_raw(socket) });
         }
     }
 }
@@ -430,12 +427,12 @@ fn tick(settings: &NetSettings) -> Duration {
     least.min(Duration::from_millis(BUDGET_WAIT_MS_MAX))
 }
 
-/// Polls for a response. None closes the connection, and an empty response is not sent.
-fn poll_reply(reply: &mut Reply, cx: &mut Context<'_>) -> Poll<Option<Encoded>> {
+/// Polls for a response. An empty response is not sent.
+fn poll_reply(reply: &mut Reply, cx: &mut Context<'_>) -> Poll<Answer> {
     match reply {
-        Reply::Now(encoded) => Poll::Ready(Some(std::mem::take(encoded))),
+        Reply::Now(encoded) | Reply::Last(encoded, _) => Poll::Ready(Ok(std::mem::take(encoded))),
         Reply::Later(answer) => answer.as_mut().poll(cx),
-        Reply::Silent(done) => Poll::Ready(ready!(done.as_mut().poll(cx)).then(Vec::new)),
+        Reply::Silent(done) => done.as_mut().poll(cx).map_ok(|()| Vec::new()),
     }
 }
 

@@ -1,70 +1,75 @@
-//! Why a connection ends, and how that is logged.
+//! How a connection ends: by its client, or by this node with a [`Close`].
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::time::Duration;
 
-use super::METRICS;
+use socket2::SockRef;
+
 use super::frame::FrameFault;
-use crate::api::Fault;
-use crate::config::log_throttle::LogThrottle;
+use crate::api::{Close, Fault};
 
 /// Why a connection ends.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum End {
-    #[error("the client closed it")]
+    /// The client has closed it.
     ByClient,
-    #[error("the node is stopping")]
-    Stopping,
-    #[error(transparent)]
-    Socket(#[from] io::Error),
-    #[error(transparent)]
-    Frame(#[from] FrameFault),
-    #[error(transparent)]
-    Request(#[from] Fault),
-    #[error("the {api} request cannot be answered")]
-    Unanswerable { api: &'static str },
-    #[error("a handler panicked: {0}")]
-    Panic(String),
-    #[error("no request for {} s", .0.as_secs())]
-    Idle(Duration),
-    #[error("an incomplete frame made no progress for {} s", .0.as_secs())]
-    Stalled(Duration),
-    #[error("the client read no response bytes for {} s", .0.as_secs())]
-    NotReading(Duration),
-    #[error("no memory for an incomplete frame: queued.max.request.bytes is reached")]
-    Overloaded,
-    #[error("{0}")]
-    Login(&'static str),
-    #[error("librdkafka sent no offsets after AddOffsetsToTxn; it will now look for its group coordinator again")]
-    ClientStuck,
+    Lost(io::Error),
+    /// This node closes it. The text tells the log more than the reason does.
+    Closed(Close, Option<String>),
 }
 
 impl End {
-    pub fn log(&self, peer: SocketAddr, client_id: &str) {
-        let end = self;
-        match end {
-            End::ByClient | End::Stopping | End::Socket(_) | End::Idle(_) => {
-                tracing::debug!(%peer, client_id, reason = %end, "connection closed");
-            }
-            End::Unanswerable { .. } | End::Login(_) | End::ClientStuck => {
-                tracing::info!(%peer, client_id, reason = %end, "connection closed")
-            }
-            End::Frame(_) | End::Request(_) | End::Stalled(_) | End::NotReading(_) | End::Overloaded => {
-                METRICS.errors.increment(1);
-                // A client can cause this as often as it likes, so throttle the warning.
-                static THROTTLE: LogThrottle = LogThrottle::new();
-                match THROTTLE.allow() {
-                    Some(left_out) => {
-                        tracing::warn!(%peer, client_id, reason = %end, left_out, "connection closed");
-                    }
-                    None => tracing::debug!(%peer, client_id, reason = %end, "connection closed"),
-                }
-            }
-            End::Panic(_) => {
-                METRICS.errors.increment(1);
-                tracing::error!(%peer, client_id, reason = %end, "connection closed");
-            }
+    pub fn closed(reason: Close, detail: impl ToString) -> Self {
+        Self::Closed(reason, Some(detail.to_string()))
+    }
+
+    /// Returns the close at a time limit.
+    pub fn after(reason: Close, limit: Duration) -> Self {
+        Self::closed(reason, format_args!("for {} s", limit.as_secs()))
+    }
+
+    pub fn resets(&self) -> bool {
+        matches!(self, Self::Closed(reason, _) if reason.resets())
+    }
+
+    /// Logs the end, and counts it if this node has caused it.
+    pub fn record(&self, peer: SocketAddr, client_id: &str) {
+        match self {
+            Self::ByClient => tracing::debug!(%peer, client_id, "connection closed by its client"),
+            Self::Lost(error) => tracing::debug!(%peer, client_id, %error, "connection lost"),
+            Self::Closed(reason, detail) => reason.record(&peer, client_id, detail.as_deref()),
         }
     }
+}
+
+impl From<Close> for End {
+    fn from(reason: Close) -> Self {
+        Self::Closed(reason, None)
+    }
+}
+
+impl From<io::Error> for End {
+    fn from(error: io::Error) -> Self {
+        Self::Lost(error)
+    }
+}
+
+impl From<FrameFault> for End {
+    fn from(fault: FrameFault) -> Self {
+        Self::closed(Close::Malformed, fault)
+    }
+}
+
+impl From<Fault> for End {
+    fn from(fault: Fault) -> Self {
+        Self::closed(fault.reason(), fault)
+    }
+}
+
+/// Has the socket reset when it is closed.
+pub fn reset(socket: &impl AsFd) {
+    // It fails only if the client is gone already.
+    let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
 }

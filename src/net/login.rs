@@ -5,6 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,11 +14,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use super::end::{self, End};
 use super::stream::Stream;
 use super::{METRICS, Service, frame};
-use crate::api::{Caller, Encoded, Frame, Reply};
+use crate::api::{Caller, Close, Encoded, Frame, Reply};
 use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
-use crate::config::log_throttle::LogThrottle;
 use crate::tls::Tls;
 
 const LOGIN_WITHIN: Duration = Duration::from_secs(10);
@@ -29,14 +30,15 @@ const REQUESTS_MAX: usize = 8;
 /// The bytes of all larger requests of clients that have not logged in.
 static BUDGET: Semaphore = Semaphore::const_new(32 << 20);
 
-/// Secures a connection, and sets the caller's principal if a certificate names it. `None` closes the connection.
+/// Secures a connection, and sets the caller's principal if a certificate names it.
 pub async fn establish<S: Service>(
     (socket, peer): (TcpStream, SocketAddr),
     tls: Option<&Tls>,
     service: S,
     caller: &mut Arc<Caller>,
-) -> Option<Stream> {
+) -> Result<Stream, End> {
     let establishing = async move {
+        let fd = socket.as_raw_fd();
         let mut stream = match tls {
             None => Stream::Plain(socket),
             Some(tls) => match tls.accept(socket).await {
@@ -48,66 +50,68 @@ pub async fn establish<S: Service>(
                 }
                 Err(error) => {
                     tls.report(&peer, &error);
-                    return Ok(None);
+                    let is_failure = crate::tls::is_failure(&error);
+                    return Err(if is_failure { End::closed(Close::LoginFailed, "TLS") } else { error.into() });
                 }
             },
         };
-        let logged_in = log_in(&mut stream, service, caller).await;
-        if !matches!(logged_in, Ok(true)) {
+        let Err(end) = log_in(&mut stream, service, caller).await else { return Ok(stream) };
+        if end.resets() {
+            // SAFETY: `stream` owns the descriptor, and is still open.
+            end::reset(&unsafe { BorrowedFd::borrow_raw(fd) });
+        } else {
             // Without TLS's close_notify, clients would report a TLS error.
             let _ = stream.io().shutdown().await;
         }
-        Ok(logged_in?.then_some(stream))
+        Err(end)
     };
-    let timed_out = |_| Err(io::Error::other(format!("no login within {} s", LOGIN_WITHIN.as_secs())));
-    tokio::time::timeout(LOGIN_WITHIN, establishing).await.unwrap_or_else(timed_out).unwrap_or_else(|error| {
-        static THROTTLE: LogThrottle = LogThrottle::new();
-        // Errors of the socket have other kinds, and are not worth a warning.
-        if error.kind() == io::ErrorKind::Other {
-            METRICS.errors.increment(1);
-            if let Some(left_out) = THROTTLE.allow() {
-                tracing::warn!(%peer, reason = %error, left_out, "connection closed before its login");
-            }
-        }
-        None
-    })
+    let timed_out = |_| Err(End::closed(Close::LoginFailed, format!("no login within {} s", LOGIN_WITHIN.as_secs())));
+    tokio::time::timeout(LOGIN_WITHIN, establishing).await.unwrap_or_else(timed_out)
 }
 
-/// Serves requests until the client has logged in. Returns false if it has failed to.
-async fn log_in<S: Service>(stream: &mut Stream, service: S, caller: &mut Arc<Caller>) -> io::Result<bool> {
+/// Serves requests until the client has logged in.
+async fn log_in<S: Service>(stream: &mut Stream, service: S, caller: &mut Arc<Caller>) -> Result<(), End> {
     for _ in 0..REQUESTS_MAX {
         if !service.needs_login() {
-            return Ok(true);
+            return Ok(());
         }
         let (request, _share) = read_request(stream).await?;
         let (header, reply) = match service.raw_token(caller, &request) {
             Some(reply) => (Vec::new(), reply),
             None => {
-                let called = Frame::parse(request).and_then(|frame| service.call(caller, frame));
-                let called = called.map_err(io::Error::other)?;
+                let called = Frame::parse(request).and_then(|frame| service.call(caller, frame))?;
                 let tagged_fields = (called.header_version >= 1).then_some(0);
                 (called.correlation_id.to_be_bytes().into_iter().chain(tagged_fields).collect(), called.reply)
             }
         };
-        let body = match reply {
-            Reply::Now(body) => Some(body),
-            Reply::Later(body) => body.await,
-            Reply::Silent(_) => None,
+        let (body, then) = match reply {
+            Reply::Now(body) => (body, None),
+            Reply::Last(body, reason) => (body, Some(reason)),
+            Reply::Later(body) => (body.await?, None),
+            Reply::Silent(_) => return Err(Close::Internal.into()),
         };
-        let Some(body) = body else { return Ok(false) };
         write_response(stream, header, &body).await?;
-        if service.login_ended(true).is_some() {
-            return Ok(false);
+        if let Some(reason) = then {
+            // The response goes out before a reset could discard it.
+            stream.io().shutdown().await?;
+            return Err(reason.into());
+        }
+        if let Some(fault) = service.login_ended(true) {
+            return Err(fault.into());
         }
     }
-    if service.needs_login() { Err(io::Error::other("too many requests without a login")) } else { Ok(true) }
+    if service.needs_login() {
+        Err(End::closed(Close::LoginFailed, "too many requests without a login"))
+    } else {
+        Ok(())
+    }
 }
 
 /// Reads exactly one frame, so that nothing is lost when the connection moves on to its own reader.
-async fn read_request(stream: &mut Stream) -> io::Result<(Bytes, Option<SemaphorePermit<'static>>)> {
+async fn read_request(stream: &mut Stream) -> Result<(Bytes, Option<SemaphorePermit<'static>>), End> {
     let length = stream.io().read_i32().await?;
     let Some(bytes) = u32::try_from(length).ok().filter(|bytes| *bytes as usize <= LOGIN_REQUEST_BYTES_MAX) else {
-        return Err(io::Error::other(frame::fault_of(length)));
+        return Err(frame::fault_of(length).into());
     };
     let is_small = bytes as usize <= SMALL_REQUEST_BYTES;
     let share = if is_small { None } else { BUDGET.acquire_many(bytes).await.ok() };

@@ -32,7 +32,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::api::{Api, Called, Caller, Fault, Frame, Reply};
+use crate::api::{Api, Called, Caller, Close, Fault, Frame, Reply};
 use crate::config::limits::{ACCEPT_RETRY_MS, CONNECTIONS_MAX, REQUESTS_BYTES_MAX};
 use crate::config::open_files::{Permit, Port};
 use crate::egress::Sender;
@@ -126,7 +126,7 @@ pub trait Service: Clone + Send + Unpin + 'static {
     }
 
     /// Returns why the connection's login is over. `is_idle` says that no request is pending.
-    fn login_ended(&self, _is_idle: bool) -> Option<&'static str> {
+    fn login_ended(&self, _is_idle: bool) -> Option<Fault> {
         None
     }
 
@@ -157,24 +157,15 @@ pub trait Service: Clone + Send + Unpin + 'static {
         None
     }
 
-    /// Notifies the service that this many connections are closed for [`Self::releases`].
-    #[doc(hidden)]
-    fn released(&self, _connections: usize) {}
-
-    /// Returns whether requests go unanswered so that their clients try another node.
-    #[doc(hidden)]
-    fn turns_clients_away(&self) -> bool {
-        false
+    /// Returns the reason for the last of [`Self::releases`].
+    fn release_reason(&self) -> Close {
+        Close::NoLeader
     }
 }
 
 impl Service for Api {
-    fn released(&self, connections: usize) {
-        self.count_released(connections);
-    }
-
-    fn turns_clients_away(&self) -> bool {
-        Api::turns_clients_away(self)
+    fn release_reason(&self) -> Close {
+        if self.log.lacks_leader() { Close::NoLeader } else { Close::DiskStalled }
     }
 
     fn releases(&self) -> Option<watch::Receiver<()>> {
@@ -218,7 +209,7 @@ impl Service for Api {
         self.expects_raw_token().then(|| Api::raw_token(self, caller, frame.clone()))
     }
 
-    fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
+    fn login_ended(&self, is_idle: bool) -> Option<Fault> {
         Api::login_ended(self, is_idle)
     }
 
@@ -276,14 +267,12 @@ impl Drop for Counted {
 struct NetMetrics {
     received_bytes: Counter,
     sent_bytes: Counter,
-    errors: Counter,
     latency: Histogram,
 }
 
 static METRICS: LazyLock<NetMetrics> = LazyLock::new(|| NetMetrics {
     received_bytes: counter!("redpanda_rpc_received_bytes", "redpanda_server" => "kafka"),
     sent_bytes: counter!("redpanda_rpc_sent_bytes", "redpanda_server" => "kafka"),
-    errors: counter!("redpanda_rpc_request_errors_total", "redpanda_server" => "kafka"),
     latency: histogram!("redpanda_rpc_request_latency_seconds", "redpanda_server" => "kafka"),
 });
 
@@ -311,8 +300,12 @@ pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) 
         tokio::select! {
             biased;
             ended = &mut ready => return ended,
-            (_, accepted) = accept(listeners) => if accepted.is_err() {
-                tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
+            (_, accepted) = accept(listeners) => match accepted {
+                Ok((socket, peer)) => {
+                    Close::Starting.record(&peer, "", None);
+                    end::reset(&socket);
+                }
+                Err(_) => tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await,
             },
         }
     }
@@ -361,7 +354,7 @@ pub(crate) async fn serve_secured<S: Service>(
             () = async { drop(stop.wait_for(|stop| *stop).await) } => break,
             Some(ended) = connections.join_next() => log_panic(ended),
             Some(()) = async { releases.as_mut()?.changed().await.ok() } => {
-                services[0].0.released(connections.len());
+                services[0].0.release_reason().count(connections.len());
                 connections.abort_all();
             }
             Some(relayed) = async { relays.as_mut()?.recv().await } => match (permit(), &relay_service) {
@@ -393,12 +386,13 @@ pub(crate) async fn serve_secured<S: Service>(
         }
     };
     if tokio::time::timeout(settings.close_timeout, finished).await.is_err() {
+        Close::Stopping.count(connections.len());
         tracing::info!("connections are closed with responses outstanding");
     }
 }
 
 fn log_refusal(peer: &dyn std::fmt::Display, limit: &str) {
-    METRICS.errors.increment(1);
+    Close::TooMany.count(1);
     Port::Kafka.note_refusal(peer, limit);
 }
 
@@ -408,7 +402,7 @@ fn register<S: Service>(service: &S, principal: &str, host: &str) -> (Arc<Caller
     let service = service.for_connection();
     service.accepted(connection);
     let (principal, host) = (principal.into(), host.into());
-    (Arc::new(Caller { connection, software: "".into(), client_id: "".into(), principal, host }), service)
+    (Arc::new(Caller { connection, principal, host, ..Caller::this_node() }), service)
 }
 
 /// Sets the options of an accepted socket, and returns the client's host as Kafka shows it.
@@ -440,10 +434,11 @@ fn serve_client<S: Service>(
         let stream = tokio::select! {
             biased;
             stream = establishing => stream,
-            _ = stop.wait_for(|stop| *stop) => None,
+            _ = stop.wait_for(|stop| *stop) => Err(Close::Stopping.into()),
         };
-        if let Some(stream) = stream {
-            Connection::new((stream, Some(fd)), peer, service, caller, settings, shared).await;
+        match stream {
+            Ok(stream) => Connection::new((stream, Some(fd)), peer, service, caller, settings, shared).await,
+            Err(end) => end.record(peer, &caller.client_id),
         }
     }
 }
@@ -472,6 +467,7 @@ fn log_panic(ended: Result<(), tokio::task::JoinError>) {
     if let Err(error) = ended
         && error.is_panic()
     {
+        Close::Internal.count(1);
         tracing::error!(%error, "a connection's task panicked");
     }
 }

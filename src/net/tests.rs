@@ -58,11 +58,11 @@ impl Service for StandIn {
             100..200 => {
                 let (sender, receiver) = oneshot::channel();
                 self.open.lock().insert(id, sender);
-                Reply::later(async move { receiver.await.ok() })
+                Reply::later(async move { receiver.await.map_err(|_| Close::LeaderChanged) })
             }
-            200 => Reply::Silent(Box::pin(std::future::ready(true))),
+            200 => Reply::silent(true),
             201 => Reply::Now(vec![Bytes::from_static(&[0; BIG]).into()]),
-            300 => Reply::later(std::future::ready(None)),
+            300 => Reply::close(Close::ProduceFailed),
             400 => panic!("at once"),
             _ => Reply::later(async { panic!("later") }),
         };

@@ -107,10 +107,10 @@ impl Tls {
         TlsAcceptor::from(self.loaded.read().server.clone())
     }
 
-    /// Counts and logs a failed handshake. A connection that is just closed is none: port checks do that.
+    /// Counts and logs a failed handshake.
     pub fn report(&self, peer: &dyn std::fmt::Display, error: &io::Error) {
         static THROTTLE: LogThrottle = LogThrottle::new();
-        if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) {
+        if !is_failure(error) {
             return;
         }
         let listener = &self.settings.listener;
@@ -119,6 +119,11 @@ impl Tls {
             tracing::warn!(listener, %peer, error = explain(error), left_out, "a TLS handshake failed");
         }
     }
+}
+
+/// Returns whether a handshake has failed. A connection that is just closed is no failure: port checks do that.
+pub(crate) fn is_failure(error: &io::Error) -> bool {
+    !matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }
 
 /// Returns an error's text, with the remedy for the certificates that rustls refuses and other libraries accept.

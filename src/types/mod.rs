@@ -38,5 +38,9 @@ pub use segment_facts::{PartitionFacts, SegmentFacts};
 pub(crate) const BENCH_SOFTWARE: &str = "katomic-bench";
 /// The software name that `katomic relay` sends in ApiVersions.
 pub(crate) const RELAY_SOFTWARE: &str = "katomic-relay";
+/// The software name that the other commands send in ApiVersions.
+pub(crate) const COMMAND_SOFTWARE: &str = "katomic-cli";
+/// The client id of HTTP requests, as quotas and logs see it.
+pub(crate) const SESSION_CLIENT_ID: &str = "http-proxy";
 /// The empty topic in which each relay's group has an offset: the time of its last relayed transaction in Unix seconds.
 pub(crate) const RELAY_TOPIC: &str = "katomic-relay";

@@ -21,7 +21,9 @@ def test_txn_commit(clients):
     producer, reader = clients.transactional(kit.unique("commit")), clients.reader()
     producer.begin_transaction()
     kit.send(producer, a, "1", "2", "3")
-    kit.send(producer, b, "4", "5")
+    sent = [producer.send(b, value, partition=0) for value in (b"4", b"5")]
+    # Kafka assigns the offsets at once. Katomic has none yet, and the client must not make one up.
+    assert [it.get(kit.DEADLINE).offset for it in sent] in ([0, 1], [-1, -1])
     assert kit.end_offset(reader, a) == 0 and kit.end_offset(reader, b) == 0
     producer.commit_transaction()
     assert clients.read_all(a, b) == {a: ["1", "2", "3"], b: ["4", "5"]}

@@ -20,6 +20,7 @@ mod bulk;
 mod changing;
 mod cli;
 mod client;
+mod closes;
 mod cluster;
 mod compacting;
 mod consumer_groups;

@@ -91,8 +91,15 @@ fn api_versions_for_another_cluster_or_node_gets_rebootstrap_required() {
             (cluster_id, -1, Some(E::InvalidRequest)),
             (None, node_id, Some(E::InvalidRequest)),
         ] {
+            let mut client = broker.connect();
             let answer = ask_for_node(&mut client, cluster_id, node_id);
             assert_eq!(answer, (error, error.is_none()), "{cluster_id:?} {node_id}");
+            // Java 4.4 would not close its coordinator's connection itself.
+            if error == Some(E::RebootstrapRequired) && !broker.is_kafka() {
+                assert!(client.is_closed(), "{cluster_id:?} {node_id}");
+            } else if error.is_none() {
+                assert!(client.ask(&MetadataRequest::default(), 12).is_some());
+            }
         }
     }
 }

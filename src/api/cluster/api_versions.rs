@@ -2,7 +2,8 @@
 //!
 //! - Versions add: v1 the throttle time, v3 the client's software name and version (KIP-511), flexible encoding and
 //!   features, v4 features with a minimum version of 0 (KAFKA-17011), v5 the cluster and the node that the client means
-//!   (KIP-1242). Another one answers REBOOTSTRAP_REQUIRED, but as in Kafka not before a login.
+//!   (KIP-1242). Another one answers REBOOTSTRAP_REQUIRED and closes the connection. As in Kafka, nothing is checked
+//!   before a login.
 //! - An unknown version gets UNSUPPORTED_VERSION in a v0 body that lists only this API.
 //!   The client then asks again (KIP-511). Given all APIs, franz-go would not, and would never send its software name.
 //!   The response header is always v0.
@@ -20,11 +21,11 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use crate::api::catalog::CATALOG;
-use crate::api::connection::software::Returns;
 use crate::api::errors::told;
 use crate::api::schema::share::{Known, known};
 use crate::api::view::id;
-use crate::api::{Api, Call, Malformed, Reply};
+use crate::api::{Api, Call, Close, Encoded, Malformed, Reply, encode};
+use crate::leader::request::software::Software;
 use crate::types::varint;
 
 /// The last version that `kafka-protocol` knows. The response of version 5 is the same.
@@ -49,13 +50,13 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let (name, release) = (&request.client_software_name, &request.client_software_version);
         if !is_software_word(name) || !is_software_word(release) || meant.cluster_id.is_some() != (meant.node_id != -1)
         {
-            return Ok(refusal(ResponseError::InvalidRequest, version));
+            return Ok(Reply::Now(refusal(ResponseError::InvalidRequest, version)));
         }
         if meant.is_another_than(call.api) {
-            return Ok(refusal(ResponseError::RebootstrapRequired, version));
+            // Java 4.4 would leave its coordinator's connection in the handshake until it is idle (KAFKA-19608).
+            return Ok(Reply::Last(refusal(ResponseError::RebootstrapRequired, version), Close::Rebootstrap));
         }
-        Arc::make_mut(call.caller).set_software(name, release);
-        call.api.reading.state().returns = Returns::of(call.caller, release);
+        Arc::make_mut(call.caller).software = Software::new(name, release);
         let levels = [
             (GROUP_VERSION, 1, 1),
             (SHARE_VERSION, 2, 2),
@@ -105,14 +106,14 @@ fn decode(call: &Call<'_>) -> Result<(ApiVersionsRequest, Meant), Malformed> {
     Ok((request, Meant { cluster_id, node_id: newer.try_get_i32().unwrap_or(-1) }))
 }
 
-fn refusal(error: ResponseError, version: i16) -> Reply {
+fn refusal(error: ResponseError, version: i16) -> Encoded {
     let response = ApiVersionsResponse::default().with_error_code(told(error, ApiKey::ApiVersions));
-    Reply::now(&response, version.min(DECODED_MAX))
+    encode(&response, version.min(DECODED_MAX))
 }
 
 /// Returns the response of a node that has no leader, for clients that then try another node.
 pub(in crate::api) fn without_leader(version: i16) -> Reply {
-    refusal(ResponseError::LeaderNotAvailable, version)
+    Reply::Last(refusal(ResponseError::LeaderNotAvailable, version), Close::NoLeader)
 }
 
 /// Returns the response to an unknown version: a v0 body with UNSUPPORTED_VERSION and the versions of this API.

@@ -101,21 +101,26 @@ pub fn find_coordinator(call: Call<'_>) -> Result<Reply, Malformed> {
     if call.api.doubts_leader() {
         return Ok(Reply::later(async move {
             cluster.confirm_leader().await;
-            Some(encode(&coordinators(&request, &cluster.view(), version), version))
+            Ok(encode(&coordinators(&request, cluster.view().leader(), version), version))
         }));
     }
-    Ok(Reply::now(&coordinators(&request, &cluster.view(), version), version))
+    Ok(Reply::now(&coordinators(&request, cluster.view().leader(), version), version))
 }
 
-fn coordinators(request: &FindCoordinatorRequest, view: &View, version: i16) -> FindCoordinatorResponse {
+/// Names `leader` as the coordinator of every key.
+pub(super) fn coordinators(
+    request: &FindCoordinatorRequest,
+    leader: Option<&Member>,
+    version: i16,
+) -> FindCoordinatorResponse {
     let key_type = if version == 0 { GROUP } else { request.key_type };
     if version >= 4 {
-        let one = |key: &StrBytes| coordinator(key.clone(), key_type, view);
+        let one = |key: &StrBytes| coordinator(key.clone(), key_type, leader);
         let mut seen = BTreeSet::new();
         let once = request.coordinator_keys.iter().filter(|key| seen.insert(key.as_str()));
         return FindCoordinatorResponse::default().with_coordinators(once.map(one).collect());
     }
-    let one = coordinator(request.key.clone(), key_type, view);
+    let one = coordinator(request.key.clone(), key_type, leader);
     let response = FindCoordinatorResponse::default()
         .with_error_code(one.error_code)
         .with_node_id(one.node_id)
@@ -124,7 +129,7 @@ fn coordinators(request: &FindCoordinatorRequest, view: &View, version: i16) -> 
     if version >= 1 { response.with_error_message(one.error_message) } else { response }
 }
 
-fn coordinator(key: StrBytes, key_type: i8, view: &View) -> Coordinator {
+fn coordinator(key: StrBytes, key_type: i8, leader: Option<&Member>) -> Coordinator {
     let out = Coordinator::default().with_key(key);
     let refuse = |out: Coordinator, error: E, message: String| {
         out.with_error_code(told(error, ApiKey::FindCoordinator))
@@ -135,7 +140,7 @@ fn coordinator(key: StrBytes, key_type: i8, view: &View) -> Coordinator {
     if !matches!(key_type, GROUP | TRANSACTION) {
         return refuse(out, E::InvalidRequest, format!("Unsupported coordinator type {key_type}"));
     }
-    match view.leader() {
+    match leader {
         Some(member) => out
             .with_error_message(None)
             .with_node_id(id(member.node_id))
@@ -160,7 +165,7 @@ mod tests {
 
     fn find(request: &FindCoordinatorRequest, status: &LogStatus, version: i16) -> FindCoordinatorResponse {
         let view = sample::view(status);
-        let mut bytes = crate::api::whole(&encode(&coordinators(request, &view, version), version));
+        let mut bytes = crate::api::whole(&encode(&coordinators(request, view.leader(), version), version));
         Decodable::decode(&mut bytes, version).expect("own bytes are read")
     }
 

@@ -150,7 +150,7 @@ pub fn elect(call: Call<'_>) -> Result<Reply, Malformed> {
                 let led =
                     outcome.and_then(|id| (id == preferred).then_some(id).ok_or(TransferError::NotInSync(preferred)));
                 let failed = failure(led);
-                Some(elected(requested, 0, failed, version))
+                Ok(elected(requested, 0, failed, version))
             }))
         }
         (PREFERRED | UNCLEAN, _) => {

@@ -35,7 +35,7 @@ pub fn add(call: Call<'_>) -> Result<Reply, Malformed> {
         let within = Duration::from_millis(request.timeout_ms.max(0).unsigned_abs().into());
         let added = tokio::time::timeout(within, add_voter(&api, &request)).await;
         let (code, message) = answer(added.unwrap_or_else(|_| Err(late())), ApiKey::AddRaftVoter);
-        Some(encode(&AddRaftVoterResponse::default().with_error_code(code).with_error_message(message), version))
+        Ok(encode(&AddRaftVoterResponse::default().with_error_code(code).with_error_message(message), version))
     }))
 }
 
@@ -59,7 +59,7 @@ pub fn remove(call: Call<'_>) -> Result<Reply, Malformed> {
     let (api, version) = (call.api.clone(), call.version);
     Ok(Reply::later(async move {
         let (code, message) = answer(remove_voter(&api, &request).await, ApiKey::RemoveRaftVoter);
-        Some(encode(&RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message), version))
+        Ok(encode(&RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message), version))
     }))
 }
 

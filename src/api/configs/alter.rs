@@ -21,10 +21,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::groups;
+use crate::api::context::decided;
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, check_name, fault};
 use crate::api::resources::level::check_level;
 use crate::api::resources::{BROKER, GROUP, TOPIC, registry, replicas, tiering};
-use crate::api::{Call, Encoded, Malformed, Reply, encode, errors};
+use crate::api::{Call, Close, Encoded, Malformed, Reply, encode, errors};
 use crate::config::cluster;
 use crate::config::limits::{ENTRY_METADATA_BYTES_MAX, TOPIC_CONFIGS_MAX};
 use crate::leader::request::queues::QueueRequest;
@@ -157,17 +158,17 @@ fn alter(
     Reply::later(async move {
         for (submitted, is_of_groups) in [(others, false), (groups, true)] {
             let Some(submitted) = submitted else { continue };
-            let refusal = match submitted.await.ok()? {
+            let refusal = match decided(submitted).await? {
                 Response::Done => continue,
                 Response::Refused(refusal) => refusal,
-                _ => return None,
+                _ => return Err(Close::Internal),
             };
             let code = errors::code(refusal, api, version, &caller);
             for (_, fault) in results.iter_mut().filter(|(of, _)| (of.kind == GROUP) == is_of_groups) {
                 fault.get_or_insert_with(|| Fault { code, message: refusal.to_string() });
             }
         }
-        Some(respond(results))
+        Ok(respond(results))
     })
 }
 

@@ -9,7 +9,6 @@ pub(crate) mod login;
 pub(super) mod reading;
 pub(super) mod refusals;
 pub(super) mod share_sessions;
-pub(super) mod software;
 pub(super) mod stuck_offsets;
 pub(super) mod throttle;
 
@@ -20,6 +19,7 @@ use super::resources::folders::Folders;
 use super::resources::mirrors::MirrorCheck;
 use super::view::Cluster;
 use super::{ApiSettings, Caller};
+use crate::leader::request::habits::CONNECTS_FOR_EACH_REQUEST;
 use crate::log::Log;
 use crate::read::Reader;
 use crate::state::security::Security;
@@ -35,9 +35,6 @@ use refusals::Refusals;
 use share_sessions::ShareSessions;
 use stuck_offsets::StuckOffsets;
 use throttle::Throttle;
-
-/// The client id of HTTP requests, as quotas and logs see it.
-pub(super) const SESSION_CLIENT_ID: &str = "http-proxy";
 
 /// Everything a handler may use.
 #[derive(Clone)]
@@ -180,8 +177,7 @@ impl Api {
 
     /// Takes note of a fetch. Returns the bytes of records that this connection's network carries in about a second.
     pub(super) fn response_bytes_max(&self, caller: &Caller, now: std::time::Instant) -> usize {
-        // An HTTP request may have a connection of its own, whose responses could never grow.
-        if self.is_session || (*caller.client_id == *SESSION_CLIENT_ID && self.link.is_relayed()) {
+        if self.is_session || (caller.has(CONNECTS_FOR_EACH_REQUEST) && self.link.is_relayed()) {
             return usize::MAX;
         }
         drop(self.reading.of_fetch(caller, now));

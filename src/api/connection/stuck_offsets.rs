@@ -20,6 +20,7 @@ use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 
 use crate::leader::request::Caller;
+use crate::leader::request::habits::HANGS_BEFORE_ITS_OFFSETS;
 use crate::log::Log;
 use crate::types::ConnectionId;
 
@@ -90,7 +91,7 @@ impl StuckOffsets {
     /// Records a request of this connection, once this node has handled it.
     pub(in crate::api) fn note_request(&self, log: &Log, caller: &Caller, key: ApiKey) {
         match key {
-            ApiKey::ApiVersions if caller.is_librdkafka() => {
+            ApiKey::ApiVersions if caller.has(HANGS_BEFORE_ITS_OFFSETS) => {
                 let may_matter = match log.serving() {
                     Some(_) => log.is_new_leader(NEW_LEADER_MS),
                     None => super::link::leader(&log.status()).is_none(),
@@ -115,7 +116,7 @@ impl StuckOffsets {
 
     /// Records that an AddOffsetsToTxn of this connection has succeeded.
     pub(in crate::api) fn added(&self, caller: &Caller, producer_id: i64, now: Instant) {
-        if !caller.is_librdkafka() {
+        if !caller.has(HANGS_BEFORE_ITS_OFFSETS) {
             return;
         }
         let connection = caller.connection;

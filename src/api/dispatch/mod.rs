@@ -32,11 +32,11 @@ impl Api {
     /// If the request cannot be decoded, or needs a login. The connection must then be closed.
     pub fn call(&self, caller: &mut Arc<Caller>, frame: Frame) -> Result<Called, Fault> {
         if self.lacks_login(&self.rules()) {
-            return Err(Fault::Login(TURNED_ON));
+            return Err(TURNED_ON);
         }
         let security = self.security();
         if let Some(login) = &self.login
-            && let Some(principal) = login.admit(APIS[frame.row].key, &security).map_err(Fault::Login)?
+            && let Some(principal) = login.admit(APIS[frame.row].key, &security)?
             && principal != caller.principal
         {
             Arc::make_mut(caller).principal = principal;
@@ -56,8 +56,8 @@ impl Api {
         let Frame { row: index, version, correlation_id, .. } = frame;
         let row = &APIS[index];
         let answer = |header_version, reply| Ok(Called { row: index, correlation_id, header_version, reply });
-        if let Some(closed) = self.turn_away(row) {
-            return answer(0, closed);
+        if let Some(reply) = self.turn_away(caller, &frame) {
+            return answer(row.key.response_header_version(version), reply);
         }
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
             return Ok(called);

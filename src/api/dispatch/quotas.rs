@@ -16,7 +16,9 @@ use kafka_protocol::protocol::Decodable;
 use crate::api::connection::throttle::Applied;
 use crate::api::reply::joined;
 use crate::api::schema::share::without_records;
-use crate::api::{APIS, Api, Called, Caller, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode, old_versions};
+use crate::api::{
+    APIS, Api, Called, Caller, Close, Encoded, Fault, Frame, ReadPiece, Reply, TopicRef, encode, old_versions,
+};
 use crate::state::security::{QuotaKind, Quotas};
 use crate::types::TopicId;
 use crate::types::acl::SECOND_NAME;
@@ -66,8 +68,8 @@ pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, mut fra
     // A proxy's response still begins with the tagged fields of the leader's header.
     let header_bytes = usize::from(called.header_version < key.response_header_version(version));
     let response = match called.reply {
-        Reply::Silent(_) => return Ok(called),
-        Reply::Now(encoded) => Box::pin(std::future::ready(Some(encoded))),
+        Reply::Silent(_) | Reply::Last(..) => return Ok(called),
+        Reply::Now(encoded) => Box::pin(std::future::ready(Ok(encoded))),
         Reply::Later(response) => response,
     };
     let reply = Reply::later(async move {
@@ -77,9 +79,9 @@ pub(super) fn call(api: &Api, quotas: &Quotas, caller: &mut Arc<Caller>, mut fra
         let encoded = response.await?;
         let bytes = encoded.iter().map(ReadPiece::len).sum::<usize>() as f64;
         let amount = |kind| if kind == QuotaKind::Consume { bytes } else { 0.0 };
-        let Some((pause, kind)) = throttle.charge_and_mute(&applied, amount) else { return Some(encoded) };
+        let Some((pause, kind)) = throttle.charge_and_mute(&applied, amount) else { return Ok(encoded) };
         metrics::counter!("katomic_quota_throttled_total", "quota" => kind.name()).increment(1);
-        with_throttle_time(encoded, (key, version), header_bytes, pause.as_millis() as i32)
+        with_throttle_time(encoded, (key, version), header_bytes, pause.as_millis() as i32).ok_or(Close::Internal)
     });
     Ok(Called { reply, ..called })
 }

@@ -8,31 +8,32 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
+use kafka_protocol::protocol::Decodable;
 
-use crate::api::cluster::api_versions;
+use crate::api::cluster::{self, api_versions};
 use crate::api::errors::notes_wrong_node;
-use crate::api::metrics::{SentAway, count_sent_away};
+use crate::api::reply::answered;
 use crate::api::table::row::When;
-use crate::api::{Api, ApiRow, Caller, Malformed, Reply};
+use crate::api::{APIS, Api, Caller, Close, Frame, Malformed, Reply};
 use crate::config::log_throttle::LogThrottle;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::{
+    DIES_WITHOUT_A_COORDINATOR, KEEPS_COORDINATOR_AFTER_A_CLOSE, REPORTS_NO_LEADER, STAYS_WITH_A_CONNECTED_NODE,
+};
+use crate::types::Term;
 
-/// The software name of `katomic` commands.
-const COMMAND_LINE: &str = "katomic-cli";
 /// Some clients connect again at once. This keeps each to a few connections a second.
 const CLOSED_AFTER: Duration = Duration::from_millis(200);
 
 fn closed() -> Reply {
-    count_sent_away(SentAway::NoLeader, 1);
     Reply::later(async {
         tokio::time::sleep(CLOSED_AFTER).await;
-        None
+        Err(Close::NoLeader)
     })
 }
 
 impl Api {
-    pub(crate) fn turns_clients_away(&self) -> bool {
+    fn turns_clients_away(&self) -> bool {
         self.log.lacks_leader() && !self.is_session
     }
 
@@ -41,7 +42,12 @@ impl Api {
     ///
     /// Requests for a partition's leader or a coordinator get their usual refusal. franz-go forgets a coordinator only
     /// after that, and not after a closed connection.
-    pub(super) fn turn_away(&self, row: &ApiRow) -> Option<Reply> {
+    pub(super) fn turn_away(&self, caller: &Caller, frame: &Frame) -> Option<Reply> {
+        let row = &APIS[frame.row];
+        if row.key == ApiKey::FindCoordinator && !self.is_session && caller.has(DIES_WITHOUT_A_COORDINATOR) {
+            let would_close = self.turns_clients_away() || row.close_instead(self, caller).is_some();
+            return would_close.then(|| self.without_coordinator(frame)).flatten();
+        }
         let asks_any_node = || {
             matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator | ApiKey::DescribeCluster)
                 || matches!(row.needs_leader, When::Always)
@@ -50,20 +56,29 @@ impl Api {
         (self.turns_clients_away() && asks_any_node()).then(closed)
     }
 
+    /// Answers FindCoordinator with COORDINATOR_NOT_AVAILABLE, and after some seconds of that with this node. KafkaJS
+    /// retries the error for only ten seconds on each node, but starts again without end after a failed join.
+    fn without_coordinator(&self, frame: &Frame) -> Option<Reply> {
+        let request = FindCoordinatorRequest::decode(&mut frame.body()?, frame.version).ok()?;
+        let (key, any_term, now) = (ApiKey::FindCoordinator, Term(0), Instant::now());
+        self.refusals.note_refused(key, any_term, now);
+        let this_node = self.refusals.is_stuck(key, any_term, now).then(|| self.cluster.status().node_id);
+        let view = self.cluster.view();
+        let named = view.brokers.iter().find(|member| Some(member.node_id) == this_node);
+        Some(Reply::now(&cluster::coordinators(&request, named, frame.version), frame.version))
+    }
+
     /// Returns what a node without a leader replies to ApiVersions instead of `reply`, once it knows the software.
     pub(super) fn greet(&self, caller: &Caller, version: i16, reply: Reply) -> Reply {
-        let refused = || {
-            count_sent_away(SentAway::NoLeader, 1);
+        let cannot_authorize = || !self.log.is_current() && !self.has_fixed_rights(caller);
+        if !self.turns_clients_away() {
+            reply
+        } else if caller.has(STAYS_WITH_A_CONNECTED_NODE) {
+            closed()
+        } else if caller.has(REPORTS_NO_LEADER) || (caller.has(KEEPS_COORDINATOR_AFTER_A_CLOSE) && cannot_authorize()) {
             api_versions::without_leader(version)
-        };
-        match caller.library() {
-            _ if !self.turns_clients_away() => reply,
-            // They prefer a node that they are connected to, and Java backs off only if ApiVersions fails.
-            Library::Java | Library::Librdkafka => closed(),
-            _ if &*caller.software == COMMAND_LINE => refused(),
-            // Its next request could not be authorized. After a closed connection, it would not ask for metadata.
-            Library::FranzGo if !self.log.is_current() && !self.has_fixed_rights(caller) => refused(),
-            _ => reply,
+        } else {
+            reply
         }
     }
 
@@ -75,7 +90,7 @@ impl Api {
         serve: impl FnOnce() -> Result<Reply, Malformed>,
     ) -> Result<Reply, Malformed> {
         let api = self.clone();
-        let is_kept = move |is_refused| {
+        let keep = move |is_refused| {
             let is_stuck = api.note_outcome(key, is_refused);
             static THROTTLE: LogThrottle = LogThrottle::new();
             if is_stuck && let Some(left_out) = THROTTLE.allow() {
@@ -83,11 +98,15 @@ impl Api {
                 let why = "closing a connection whose client keeps taking this node for the leader";
                 tracing::warn!(%host, %client_id, api = ?key, remedy, left_out, "{why}");
             }
-            !is_stuck
+            match (is_stuck, api.log.lacks_leader()) {
+                (false, _) => Ok(()),
+                (true, false) => Err(Close::WrongNode),
+                (true, true) => Err(Close::NoLeader),
+            }
         };
         let (reply, mut is_refused) = notes_wrong_node(serve);
         Ok(match reply? {
-            Reply::Now(response) => crate::api::reply::answered(is_kept(is_refused).then_some(response)),
+            Reply::Now(response) => answered(keep(is_refused).map(|()| response)),
             Reply::Later(mut pending) => Reply::later(async move {
                 let response = poll_fn(|cx| {
                     let (polled, refuses) = notes_wrong_node(|| pending.as_mut().poll(cx));
@@ -95,9 +114,9 @@ impl Api {
                     polled
                 });
                 let response = response.await?;
-                is_kept(is_refused).then_some(response)
+                keep(is_refused).map(|()| response)
             }),
-            silent @ Reply::Silent(_) => silent,
+            other @ (Reply::Silent(_) | Reply::Last(..)) => other,
         })
     }
 
@@ -110,15 +129,6 @@ impl Api {
         };
         let now = Instant::now();
         self.refusals.note_refused(key, term, now);
-        let is_stuck = self.refusals.is_stuck(key, term, now);
-        if is_stuck {
-            count_sent_away(if self.log.lacks_leader() { SentAway::NoLeader } else { SentAway::WrongNode }, 1);
-        }
-        is_stuck
-    }
-
-    /// Counts the connections that are closed all at once.
-    pub(crate) fn count_released(&self, connections: usize) {
-        count_sent_away(if self.log.lacks_leader() { SentAway::NoLeader } else { SentAway::DiskStalled }, connections);
+        self.refusals.is_stuck(key, term, now)
     }
 }

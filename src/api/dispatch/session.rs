@@ -9,11 +9,10 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, Request};
 use tokio::time::timeout;
 
-use crate::api::connection::SESSION_CLIENT_ID;
 use crate::api::connection::link::Link;
-use crate::api::reply::joined;
-use crate::api::{Api, Caller, Encoded, Frame, ReadPiece, Reply, upstream};
-use crate::types::Term;
+use crate::api::reply::{finished, joined};
+use crate::api::{Api, Caller, Encoded, Frame, ReadPiece, upstream};
+use crate::types::{SESSION_CLIENT_ID, Term};
 
 /// The leader may close an idle connection just as a write is sent on it. So after this long a new one is opened.
 const IDLE_MAX: Duration = Duration::from_secs(30);
@@ -112,12 +111,8 @@ impl Session {
         let term = self.reach_leader().await.ok_or(Unanswered::NotSent)?;
         let (version, key) = (frame.version, crate::api::APIS[frame.row].key);
         let called = self.api.call(&mut self.caller, frame).map_err(|_| Unanswered::NotSent)?;
-        let encoded = match called.reply {
-            Reply::Now(encoded) => Some(encoded),
-            Reply::Later(response) => timeout(ANSWERED_WITHIN, response).await.ok().flatten(),
-            Reply::Silent(_) => None,
-        };
-        let pieces = encoded.ok_or(Unanswered::Unknown)?;
+        let answer = timeout(ANSWERED_WITHIN, finished(called.reply)).await;
+        let pieces = answer.ok().and_then(Result::ok).ok_or(Unanswered::Unknown)?;
         self.answered = Some((term, Instant::now()));
         Ok(Answer { pieces, version, has_tags: called.header_version < key.response_header_version(version) })
     }

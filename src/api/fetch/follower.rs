@@ -10,7 +10,7 @@ use super::spread;
 use crate::api::view::{PartitionRole, id};
 use crate::api::{Api, Call};
 use crate::egress::MoveReason;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::STAYS_WITH_A_REFUSING_FOLLOWER;
 use crate::types::{Offset, TopicPartition};
 
 /// How often a waiting fetch checks that its follower still serves.
@@ -45,11 +45,12 @@ pub(super) fn refusal(api: &Api) -> Option<MoveReason> {
     (!api.cluster.is_fresh()).then_some(MoveReason::Stale)
 }
 
-/// Returns the leader and its epoch, if a refusal must also name it as the preferred replica. After the error alone,
-/// franz-go would ask this follower again for half an hour.
+/// Returns the leader and its epoch, if a refusal must also name it as the preferred replica.
 pub(super) fn way_back(call: &Call<'_>, role: PartitionRole) -> Option<(i32, i32)> {
-    let may_be_franz_go = || matches!(call.caller.library(), Library::FranzGo | Library::Unrecognised);
-    if matches!(role, PartitionRole::Leads(_)) || !may_be_franz_go() || !call.api.names_leaders() {
+    if matches!(role, PartitionRole::Leads(_))
+        || !call.caller.has(STAYS_WITH_A_REFUSING_FOLLOWER)
+        || !call.api.names_leaders()
+    {
         return None;
     }
     let status = call.api.cluster.status();

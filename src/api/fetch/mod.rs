@@ -158,7 +158,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         let encoded = respond(api.reader.sessions(), requested, fetched, &context);
         // Time spent waiting for new records does not count as latency. Time spent on a slow disk does.
         metrics::fetch_answered(began.elapsed().saturating_sub(waited));
-        Some(hold(encoded, share))
+        Ok(hold(encoded, share))
     }))
 }
 

@@ -15,6 +15,7 @@ use crate::api::connection::reading::redirects::{REDIRECT_HOLDS_FOR, Return};
 use crate::api::view::{id, preferred_replica};
 use crate::config::log_throttle::LogThrottle;
 use crate::egress::MoveReason;
+use crate::leader::request::habits::NEEDS_A_NEW_EPOCH;
 use crate::log::{LogStatus, Member};
 use crate::read::sessions::{Named, Wanted};
 use crate::state::topics::Topic;
@@ -91,7 +92,7 @@ impl Redirect {
         let mut state = call.api.reading.state();
         for Redirected { named, to, from, has_records } in partitions {
             state.redirects.add(named, from, has_records, now);
-            if state.returns.needs_new_epoch() {
+            if call.caller.has(NEEDS_A_NEW_EPOCH) {
                 call.api.reading.node.needs_new_epoch.lock().insert(to.0.unsigned_abs().into(), epoch);
             }
             if state.redirects.set_away(true) {

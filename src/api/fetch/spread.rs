@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::api::connection::reading::{Reading, State, Target};
-use crate::api::connection::software::Returns;
 use crate::api::connection::throttle::fetch_bytes_max;
 use crate::api::{Api, Call};
 use crate::config::settings::added::READS_SPREAD;
@@ -35,7 +34,7 @@ pub(super) fn is_on(api: &Api) -> bool {
 /// Returns whether this client may read from a follower without a rack. Each node would count a quota alone.
 pub(super) fn may_move(call: &Call<'_>, state: &State) -> bool {
     let (api, caller) = (call.api, &**call.caller);
-    state.returns == Returns::Always
+    state.leaves_dead_follower
         && call.version >= REDIRECTS
         && api.names_leaders()
         && api.guard.fused_prefix.as_ref().is_none_or(|prefix| !caller.client_id.starts_with(prefix))
@@ -83,7 +82,7 @@ impl Loads {
 pub(super) async fn round(api: &Api, epoch: i32, heavy: &[Arc<Reading>]) {
     let (egress, fresh) = (api.log.egress(), api.cluster.fresh_followers());
     let is_movable = |state: &State| {
-        state.returns == Returns::Always
+        state.leaves_dead_follower
             && state.may_use(1)
             && !state.redirects.is_settling(Instant::now())
             && !api.reading.node.clients.stays(&state.redirects, Instant::now())

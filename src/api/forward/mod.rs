@@ -25,7 +25,7 @@ use kafka_protocol::messages::ApiKey;
 use super::cluster::metadata;
 use super::connection::link;
 use super::reply::finished;
-use super::{Api, ApiRow, Call, Caller, Frame, Reply};
+use super::{Api, ApiRow, Call, Caller, Close, Frame, Reply};
 use crate::log::Member;
 use crate::types::Refusal;
 
@@ -36,11 +36,12 @@ const DESCRIBED_WITHIN: Duration = if cfg!(test) { Duration::from_millis(200) } 
 const LEADER_POLL: Duration = Duration::from_millis(20);
 
 /// Returns how long the request may wait for a leader, or None if this node should answer it itself.
-fn leader_wait(api: &Api, row: &ApiRow, version: i16, body: &Bytes) -> Option<Duration> {
-    if row.needs_leader.holds(api, version, body) {
+fn leader_wait(api: &Api, caller: &Caller, row: &ApiRow, version: i16, body: &Bytes) -> Option<Duration> {
+    if row.needs_leader.holds(api, caller, version, body) {
         return Some(LEADER_WITHIN);
     }
-    (row.needs_current_state.holds(api, version, body) && !api.cluster.status().caught_up).then_some(DESCRIBED_WITHIN)
+    (row.needs_current_state.holds(api, caller, version, body) && !api.cluster.status().caught_up)
+        .then_some(DESCRIBED_WITHIN)
 }
 
 /// Forwards the request if it needs the leader and this node is not the serving leader. Returns None if it is to be
@@ -52,7 +53,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
         Ok(_) => false,
         Err(refusal) => !api.link.is_relayed() || refusal == Refusal::Loading,
     };
-    let leader_wait = if waits { leader_wait(api, row, version, body)? } else { return None };
+    let leader_wait = if waits { leader_wait(api, caller, row, version, body)? } else { return None };
     let (api, mut caller, frame, body) = (api.clone(), caller.clone(), frame.clone(), body.clone());
     Some(Reply::later(async move {
         let until = Instant::now() + leader_wait;
@@ -64,9 +65,9 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
                     // This node writes its own response header, so drop the tagged fields of the leader's.
                     let flexible = row.key.response_header_version(version) >= 1;
                     if flexible && answer.try_get_u8() != Ok(0) {
-                        return None;
+                        return Err(Close::ForwardFailed);
                     }
-                    return match row.key {
+                    let response = match row.key {
                         // A proxy gets here if the leader was elected while the request waited.
                         _ if api.settings.proxy && row.names_nodes => {
                             proxy::named_alone(answer, row.key, version, &api.cluster.view())
@@ -74,6 +75,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
                         ApiKey::Metadata => metadata::addressed(answer, version, &api.cluster.view()),
                         _ => Some(vec![answer.into()]),
                     };
+                    return response.ok_or(Close::ForwardFailed);
                 }
                 // The leader is down and no successor is elected yet. Nothing was sent, so retrying is safe.
                 Err(error) if error.kind() == io::ErrorKind::NotConnected && Instant::now() < until => {
@@ -87,16 +89,16 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
             // The old leader may have executed the request. If this node leads by now, it would execute it a second
             // time, so close the connection and let the client retry.
             if api.cluster.serving().is_ok() {
-                return None;
+                return Err(Close::LeaderChanged);
             }
             break;
         }
         if api.lacks_login(&api.rules()) {
-            return None;
+            return Err(Close::LoginRequired);
         }
         // Handle it here: either this node leads by now, or the handler answers as a follower.
-        let own = row.serve(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail }).ok()?;
-        finished(own).await
+        let own = row.serve(Call { api: &api, caller: &mut caller, version, body, trail: frame.trail });
+        finished(own.map_err(|_| Close::Malformed)?).await
     }))
 }
 

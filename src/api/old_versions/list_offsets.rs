@@ -16,7 +16,7 @@ use super::OldRequest;
 use super::layouts::{Topics, take_topics};
 use crate::api::pieces::Pieces;
 use crate::api::reply::{finished, joined};
-use crate::api::{Encoded, Fault, Frame, Reply};
+use crate::api::{Close, Encoded, Fault, Frame, Reply};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -55,13 +55,13 @@ pub(super) fn serve(old: &OldRequest<'_>, mut send: impl FnMut(Frame) -> Result<
     Ok(Reply::later(async move {
         let mut found = Found::new();
         for (at, reply) in replies {
-            let mut body = joined(finished(reply).await?)?;
-            for topic in ListOffsetsResponse::decode(&mut body, version).ok()?.topics {
+            let mut body = joined(finished(reply).await?).ok_or(Close::Internal)?;
+            for topic in ListOffsetsResponse::decode(&mut body, version).map_err(|_| Close::Internal)?.topics {
                 let results = topic.partitions.iter().map(|it| ((it.partition_index, at), (it.error_code, it.offset)));
                 found.entry(topic.name).or_default().extend(results);
             }
         }
-        respond(&topics, &found)
+        respond(&topics, &found).ok_or(Close::Internal)
     }))
 }
 

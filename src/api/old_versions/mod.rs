@@ -18,7 +18,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::catalog::CATALOG;
 use super::frame::decode_header;
-use super::reply::{answered, joined};
+use super::reply::joined;
 use super::resources::values::DEFAULT;
 use super::{APIS, Api, Call, Called, Caller, Fault, Frame, Malformed, Reply, encode};
 use layouts::{Layout, rewrite};
@@ -116,16 +116,9 @@ impl<'a> OldRequest<'a> {
     }
 }
 
-/// Changes the body of a response. `None` closes the connection.
+/// Changes the body of a response. `None` means that it cannot be read.
 fn map_response(reply: Reply, change: impl FnOnce(Bytes) -> Option<Bytes> + Send + 'static) -> Reply {
-    match reply {
-        Reply::Now(encoded) => answered(joined(encoded).and_then(change).map(|body| vec![body.into()])),
-        Reply::Later(response) => Reply::later(async move {
-            let body = joined(response.await?)?;
-            Some(vec![change(body)?.into()])
-        }),
-        Reply::Silent(done) => Reply::Silent(done),
-    }
+    reply.map(|encoded| Some(vec![change(joined(encoded)?)?.into()]))
 }
 
 /// DescribeConfigs v0 has `is_default` in the byte where v1 has the source.

@@ -18,7 +18,7 @@ use crate::api::produce::offload;
 use crate::api::produce::records::{Budget, REWORK_WEIGHT};
 use crate::api::reply::joined;
 use crate::api::rules::access::Access;
-use crate::api::{Api, Fault, Frame, Reply, encode, errors};
+use crate::api::{Api, Close, Fault, Frame, Reply, encode, errors};
 use crate::config::limits::REPACKED_UNPACKED_BYTES_MAX;
 use crate::config::log_throttle::LogThrottle;
 use crate::types::acl::{Operation, ResourceType};
@@ -52,7 +52,9 @@ pub(super) fn serve(
     let own: Vec<_> = left_out.into_iter().map(|it| (it.is_in_response, respond(old.frame, it))).collect();
     let (back, version) = (old.response_rewriter(), old.target);
     Ok(match reply {
-        Reply::Silent(done) => Reply::Silent(Box::pin(async move { done.await && is_whole })),
+        Reply::Silent(done) if !is_whole => {
+            Reply::Silent(Box::pin(async { done.await.and(Err(Close::ProduceFailed)) }))
+        }
         reply => map_response(reply, move |body| back(merged(body, version, own)?)),
     })
 }

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{
@@ -33,13 +33,13 @@ use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::connection::gaps::{BatchId, Gaps};
-use super::context::TopicRef;
+use super::context::{TopicRef, decided};
 use super::errors;
 use super::metrics::TopicMetrics;
 use super::view::{View, id};
-use super::{Api, Call, Encoded, Malformed, Reply, encode};
+use super::{Api, Call, Close, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::{NEEDS_OFFSETS, TAKES_OFFSET_MINUS_ONE};
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::acl::Operation::Write;
 use crate::types::acl::ResourceType;
@@ -111,7 +111,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     if batches.is_empty() && refused.is_none() {
         return Ok(match acks {
-            0 => Reply::Silent(Box::pin(std::future::ready(topics.is_empty()))),
+            0 => Reply::silent(topics.is_empty()),
             _ => {
                 Reply::Now(respond(topics, Vec::new(), version, call.caller, &call.api.gaps, || leader_view(call.api)))
             }
@@ -129,11 +129,10 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     if acks == 0 {
         let all_good = topics.iter().flat_map(|topic| &topic.parts).all(|part| part.verdict.is_ok());
         return Ok(Reply::Silent(Box::pin(async move {
-            let written = match receiver.await {
-                Ok(Response::Produced(results)) => results.iter().all(Result::is_ok),
-                _ => false,
-            };
-            all_good && written
+            match decided(receiver).await? {
+                Response::Produced(results) if all_good && results.iter().all(Result::is_ok) => Ok(()),
+                _ => Err(Close::ProduceFailed),
+            }
         })));
     }
     let (caller, cluster, named) = (Arc::clone(call.caller), call.api.cluster.clone(), call.api.names_leaders());
@@ -165,7 +164,7 @@ fn write_timeout(timeout_ms: i32) -> Duration {
 /// may be outdated.
 fn refuse_all(call: &Call<'_>, request: ProduceRequest, refusal: Refusal) -> Reply {
     if request.acks == 0 {
-        return Reply::Silent(Box::pin(std::future::ready(request.topic_data.is_empty())));
+        return Reply::silent(request.topic_data.is_empty());
     }
     let topic = |data: TopicProduceData| {
         // The verdict is a placeholder. Its size and record count are not used for a refused batch.
@@ -406,73 +405,17 @@ fn acknowledge(response: PartitionProduceResponse, acked: Acked, caller: &Caller
             .with_log_append_time_ms(outcome.log_append_time_ms)
             .with_log_start_offset(outcome.log_start_offset.0),
         Acked::Staged { log_start_offset, record_count, least_offset } => response
-            .with_base_offset(match least_offset.filter(|_| needs_offsets(&caller.client_id)) {
+            .with_base_offset(match least_offset.filter(|_| caller.has(NEEDS_OFFSETS)) {
                 Some(offset) => offset.0,
-                None => staged_base_offset(&caller.software, record_count),
+                None => staged_base_offset(caller, record_count),
             })
             .with_log_start_offset(log_start_offset.0),
     }
 }
 
-/// Returns whether this producer works better with a lower bound for the offset than with no offset.
-///
-/// Without offsets, Kafka Streams (`RecordCollectorImpl`) would warn about every record and restore its stores from
-/// further back, and MirrorMaker 2 (`MirrorSourceTask`) would translate no group offsets. For other producers a wrong
-/// offset is worse than none.
-fn needs_offsets(client_id: &str) -> bool {
-    client_id.contains("-StreamThread-") || client_id.starts_with("connector-producer-")
-}
-
-/// Returns the base offset that means "not assigned yet". The listed clients understand −1. The others add each
-/// record's index to it and would report plausible but wrong offsets, so they get minus the record count.
-fn staged_base_offset(software: &str, record_count: i32) -> i64 {
-    let takes_minus_one =
-        matches!(Library::of(software, ""), Library::Java | Library::FranzGo | Library::KafkaPython | Library::KafkaJs);
-    if takes_minus_one { -1 } else { -i64::from(record_count.max(1)) }
-}
-
-/// Answers Produce v0–2 with UNSUPPORTED_VERSION for every partition. With acks=0 it closes the connection.
-///
-/// The broker serves these versions. This remains for programs that use the library of an earlier release.
-///
-/// # Errors
-/// If the request cannot be decoded.
-pub fn refuse_old_version(version: i16, mut body: Bytes) -> Result<Reply, Malformed> {
-    let cut = || Malformed { api: "Produce", version, reason: "cut short".into() };
-    let (acks, _timeout) = (body.try_get_i16().map_err(|_| cut())?, body.try_get_i32().map_err(|_| cut())?);
-    let mut out = BytesMut::new();
-    let topics = body.try_get_i32().map_err(|_| cut())?;
-    out.put_i32(topics.max(0));
-    for _ in 0..topics {
-        let name_len = usize::try_from(body.try_get_i16().map_err(|_| cut())?).map_err(|_| cut())?;
-        if body.remaining() < name_len {
-            return Err(cut());
-        }
-        out.put_u16(name_len as u16);
-        out.put_slice(&body.split_to(name_len));
-        let partitions = body.try_get_i32().map_err(|_| cut())?;
-        out.put_i32(partitions.max(0));
-        for _ in 0..partitions {
-            out.put_i32(body.try_get_i32().map_err(|_| cut())?);
-            let records = usize::try_from(body.try_get_i32().map_err(|_| cut())?).unwrap_or(0);
-            if body.remaining() < records {
-                return Err(cut());
-            }
-            body.advance(records);
-            out.put_i16(errors::told(E::UnsupportedVersion, ApiKey::Produce));
-            out.put_i64(-1);
-            if version >= 2 {
-                out.put_i64(-1);
-            }
-        }
-    }
-    if version >= 1 {
-        out.put_i32(0);
-    }
-    Ok(match acks {
-        0 => Reply::Silent(Box::pin(std::future::ready(false))),
-        _ => Reply::Now(vec![out.freeze().into()]),
-    })
+/// Returns the base offset that means "not assigned yet". Every record's offset is then negative.
+fn staged_base_offset(caller: &Caller, record_count: i32) -> i64 {
+    if caller.has(TAKES_OFFSET_MINUS_ONE) { -1 } else { -i64::from(record_count.max(1)) }
 }
 
 /// A topic of the request: `None` if it does not exist, or the error if the client may not write to it.

@@ -52,7 +52,7 @@ fn take(call: &Call<'_>, request: &ProduceRequest, step: Step) -> Result<Reply, 
             Ok(Reply::later(async move {
                 let raised = log.raise_term(wanted).await;
                 let answer = raised.or_else(|why| refused(Rejected::new(E::NotLeaderOrFollower, why.to_string())));
-                Some(respond(&answer, version))
+                Ok(respond(&answer, version))
             }))
         }
         Step::Copy { state, end, start } => {

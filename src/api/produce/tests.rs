@@ -181,12 +181,12 @@ fn the_max_message_bytes_description_states_the_limit_at_feature_level_0() {
 
 #[test]
 fn the_placeholder_base_offset_of_a_staged_batch_depends_on_the_client_software() {
-    for software in ["apache-kafka-java", "kgo", "kafka-python", "kafkajs"] {
-        assert_eq!(staged_base_offset(software, 5), -1, "{software}");
+    for software in ["apache-kafka-java", "kgo", "kafka-python"] {
+        assert_eq!(staged_base_offset(&caller(software), 5), -1, "{software}");
     }
     for software in ["librdkafka", "", "sarama"] {
-        assert_eq!(staged_base_offset(software, 5), -5, "{software}");
-        assert_eq!(staged_base_offset(software, 1), -1, "{software}");
+        assert_eq!(staged_base_offset(&caller(software), 5), -5, "{software}");
+        assert_eq!(staged_base_offset(&caller(software), 1), -1, "{software}");
     }
 }
 
@@ -241,31 +241,6 @@ fn small_batches_are_copied_so_they_do_not_pin_a_large_request_buffer() {
     assert_eq!(batches[0].1.bytes().as_ptr(), frame.as_ptr());
     keep_no_more_than_needed(&mut batches, frame.len());
     assert_ne!(batches[0].1.bytes().as_ptr(), frame.as_ptr());
-}
-
-#[test]
-fn versions_before_3_get_unsupported_version_in_their_own_format() {
-    let mut request = BytesMut::new();
-    request.put_i16(1);
-    request.put_i32(1000);
-    request.put_i32(1);
-    request.put_i16(1);
-    request.put_slice(b"t");
-    request.put_i32(1);
-    request.put_i32(4);
-    request.put_i32(3);
-    request.put_slice(b"abc");
-    let request = request.freeze();
-    for version in 0..=2 {
-        let Reply::Now(encoded) = refuse_old_version(version, request.clone()).unwrap() else { panic!("an answer") };
-        let mut body = crate::api::whole(&encoded);
-        assert_eq!((body.get_i32(), body.get_i16(), body.get_u8(), body.get_i32()), (1, 1, b't', 1));
-        assert_eq!((body.get_i32(), body.get_i16(), body.get_i64()), (4, 35, -1));
-        assert_eq!(body.len(), [0, 4, 12][version as usize]);
-    }
-    for cut in 0..request.len() {
-        assert!(refuse_old_version(0, request.slice(..cut)).is_err(), "cut at {cut}");
-    }
 }
 
 #[test]

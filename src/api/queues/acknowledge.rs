@@ -3,6 +3,7 @@
 use kafka_protocol::messages::{ApiKey, ShareAcknowledgeRequest};
 
 use super::exchange::Exchange;
+use crate::api::context::decided;
 use crate::api::{Call, Malformed, Reply};
 use crate::leader::request::queues::{CLOSES, QueueRequest, SessionRequest, ShareRequest};
 use crate::types::{TopicId, TopicPartition};
@@ -36,7 +37,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let session = SessionRequest { member: key.1.clone(), epoch, acks: exchange.take_acks(), fetch: None };
     let response = call.submit(QueueRequest::Group(key.0.clone(), ShareRequest::Session(session)).into());
     Ok(Reply::later(async move {
-        exchange.follow(response.await.ok()?, &key).await?;
-        Some(exchange.encode())
+        exchange.follow(decided(response).await?, &key).await?;
+        Ok(exchange.encode())
     }))
 }

@@ -13,7 +13,7 @@ use crate::api::connection::share_sessions::SessionKey;
 use crate::api::pieces::Pieces;
 use crate::api::rules::access::Access;
 use crate::api::view::{View, id};
-use crate::api::{Api, Call, Caller, Encoded, TopicRef, errors};
+use crate::api::{Api, Call, Caller, Close, Encoded, TopicRef, errors};
 use crate::leader::request::Response;
 use crate::leader::request::queues::{Ack, Acks, Acquired, QueueResponse, Step};
 use crate::state::Machine;
@@ -135,18 +135,18 @@ impl Exchange {
     }
 
     /// Notes the leader's response, and returns what is to be done. `None` closes the connection.
-    pub async fn follow(&mut self, response: Response, key: &SessionKey) -> Option<Step> {
+    pub async fn follow(&mut self, response: Response, key: &SessionKey) -> Result<Step, Close> {
         match response {
             Response::Queue(QueueResponse::Session(status)) => {
                 self.lock_ms = status.lock_ms;
                 self.note_acks(status.acks.into_iter());
-                Some(status.step)
+                Ok(status.step)
             }
             Response::Refused(refusal) => {
                 self.refuse(refusal, key).await;
-                Some(Step::Done(Vec::new()))
+                Ok(Step::Done(Vec::new()))
             }
-            _ => None,
+            _ => Err(Close::Internal),
         }
     }
 

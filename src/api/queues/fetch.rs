@@ -15,8 +15,8 @@ use super::exchange::{Exchange, PAUSE};
 use super::records::{self, Limits};
 use crate::api::connection::share_sessions::SessionKey;
 use crate::api::connection::throttle::{SHARE_FETCH_SECONDS_MAX, fetch_bytes_max};
-use crate::api::context::refused;
-use crate::api::{Api, Call, Encoded, Malformed, Reply};
+use crate::api::context::{decided, refused};
+use crate::api::{Answer, Api, Call, Malformed, Reply};
 use crate::config::limits::FETCH_WAIT_MS_MAX;
 use crate::leader::request::queues::{CLOSES, OPENS, QueueRequest, SessionRequest, ShareFetch, ShareRequest, Step};
 use crate::leader::request::{Request, Response};
@@ -79,7 +79,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             async move { api.log.submit(caller, first(locate(&api, unlocated).await)).await }.boxed()
         }
     };
-    Ok(Reply::later(async move { run(exchange, key, limits, response.await.ok()?).await }))
+    Ok(Reply::later(async move { run(exchange, key, limits, decided(response).await?).await }))
 }
 
 fn check(request: &ShareFetchRequest, mode: u8, is_renewal: bool) -> Result<(), (E, &'static str)> {
@@ -178,7 +178,7 @@ async fn locate(api: &Api, (age_ms, ends): (i64, Vec<(TopicPartition, i64)>)) ->
 }
 
 /// Reads what the leader asks for, until it ends the fetch.
-async fn run(mut exchange: Exchange, key: SessionKey, limits: Limits, mut response: Response) -> Option<Encoded> {
+async fn run(mut exchange: Exchange, key: SessionKey, limits: Limits, mut response: Response) -> Answer {
     let mut batches = BTreeMap::new();
     loop {
         let claims = match exchange.follow(response, &key).await? {
@@ -190,12 +190,12 @@ async fn run(mut exchange: Exchange, key: SessionKey, limits: Limits, mut respon
                 state.new_bytes += encoded.iter().map(|piece| piece.len()).sum::<usize>();
                 // Only the leader serves share groups.
                 state.limit_to(1, now);
-                return Some(encoded);
+                return Ok(encoded);
             }
         };
         let read;
         (read, batches) = records::read(&mut exchange, claims, limits).await;
         let acquire = QueueRequest::Group(key.0.clone(), ShareRequest::Acquire(read));
-        response = exchange.api.log.submit(exchange.caller.clone(), acquire.into()).await.ok()?;
+        response = decided(exchange.api.log.submit(exchange.caller.clone(), acquire.into())).await?;
     }
 }

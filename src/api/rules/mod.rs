@@ -21,7 +21,7 @@ use kafka_protocol::protocol::{Decodable, Request};
 
 use self::access::{Access, Resource};
 use crate::api::catalog::CATALOG;
-use crate::api::reply::{answered, joined};
+use crate::api::reply::joined;
 use crate::api::{Api, Call, Encoded, Handler, Malformed, Reply, encode};
 use crate::types::acl::{Operation, ResourceType};
 
@@ -124,9 +124,5 @@ where
         amend(&mut response);
         Some(encode(&response, version))
     };
-    Ok(match handler(call)? {
-        Reply::Now(encoded) => answered(amended(encoded)),
-        Reply::Later(response) => Reply::later(async move { amended(response.await?) }),
-        silent @ Reply::Silent(_) => silent,
-    })
+    Ok(handler(call)?.map(amended))
 }

@@ -16,7 +16,8 @@ pub(crate) use super::connection::{guard::Guard, login};
 use super::reply::{answered, wire};
 use super::resources::faults::{Fault, fault};
 use super::rules::access;
-use super::{Call, Encoded, Reply, errors};
+use super::{Call, Close, Encoded, Reply, errors};
+use crate::api::context::refused;
 use crate::leader::request::{Request, Response};
 use crate::state::security::{Security, SecurityChange};
 use crate::types::Refusal;
@@ -54,9 +55,9 @@ impl Call<'_> {
         };
         let fits = |change: &SecurityChange| postcard::to_stdvec(change).is_ok_and(|all| all.len() <= CHANGE_BYTES_MAX);
         match (self.leadership_refusal(), change) {
-            (Some(refusal), _) => answered(respond(Response::Refused(refusal))),
-            (None, None) => answered(respond(Response::Done)),
-            (None, Some(change)) if !fits(&change) => answered(respond(Response::Refused(Refusal::MessageTooLarge))),
+            (Some(refusal), _) => Call::answer_of(refused(refusal), respond),
+            (None, None) => answered(respond(Response::Done).ok_or(Close::Internal)),
+            (None, Some(change)) if !fits(&change) => Call::answer_of(refused(Refusal::MessageTooLarge), respond),
             (None, Some(change)) => {
                 let (principal, host) = (&*self.caller.principal, &*self.caller.host);
                 tracing::info!(?api, principal, host, "a client changes users, ACLs or quotas");

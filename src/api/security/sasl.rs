@@ -6,9 +6,8 @@ use kafka_protocol::messages::{self as m, ApiKey};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::connection::login::{Directory, Login, Progress, TURNED_ON};
-use crate::api::context::answered;
 use crate::api::errors::{WithError, told};
-use crate::api::{Api, Call, Caller, Malformed, Reply, encode};
+use crate::api::{Api, Call, Caller, Close, Fault, Malformed, Reply, encode};
 use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
 use crate::state::security::rules;
 
@@ -22,7 +21,7 @@ pub fn handshake(call: Call<'_>) -> Result<Reply, Malformed> {
         .map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, call.version == 0, takes_plain));
     // The cluster may have turned it on, and clients give up after these errors.
     if chosen.is_err() && !call.api.log.is_current() {
-        return Ok(answered(None));
+        return Ok(Reply::close(Close::CatchingUp));
     }
     if login.is_some() && chosen.is_err() {
         let reason = "the client chose a mechanism that is not enabled, or not that of its earlier login";
@@ -54,9 +53,9 @@ pub fn authenticate(call: Call<'_>) -> Result<Reply, Malformed> {
             Progress::Refused => response
                 .with_error_code(told(E::SaslAuthenticationFailed, ApiKey::SaslAuthenticate))
                 .with_error_message(Some(FAILED)),
-            Progress::Unknown => return None,
+            Progress::Unknown => return Err(Close::CatchingUp),
         };
-        Some(encode(&response, version))
+        Ok(encode(&response, version))
     }))
 }
 
@@ -75,9 +74,10 @@ impl Api {
     pub(crate) fn raw_token(&self, caller: &Caller, token: Bytes) -> Reply {
         let progress = self.token(caller, token);
         Reply::later(async move {
-            match progress?.await {
-                Progress::Reply(token, _) => Some(vec![token.into()]),
-                Progress::Refused | Progress::Unknown => None,
+            match progress.ok_or(Close::LoginFailed)?.await {
+                Progress::Reply(token, _) => Ok(vec![token.into()]),
+                Progress::Refused => Err(Close::LoginFailed),
+                Progress::Unknown => Err(Close::CatchingUp),
             }
         })
     }
@@ -96,7 +96,7 @@ impl Api {
     }
 
     /// Returns why the connection's login is over. `is_idle` says that no request is pending.
-    pub(crate) fn login_ended(&self, is_idle: bool) -> Option<&'static str> {
+    pub(crate) fn login_ended(&self, is_idle: bool) -> Option<Fault> {
         match &self.login {
             Some(login) => login.ended(&self.security(), is_idle),
             None => self.lacks_login(&self.rules()).then_some(TURNED_ON),

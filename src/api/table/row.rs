@@ -5,10 +5,9 @@ use kafka_protocol::messages::ApiKey;
 
 use self::When::Never;
 use crate::api::catalog::{CATALOG, Spec};
-use crate::api::reply::answered;
 use crate::api::rules::Rule;
 use crate::api::schema::Schema;
-use crate::api::{Api, Call, Frame, Handler, Malformed, Reply};
+use crate::api::{Api, Call, Caller, Close, Frame, Handler, Malformed, Reply};
 
 /// One row of [`APIS`](super::APIS).
 pub struct ApiRow {
@@ -43,18 +42,24 @@ pub struct ApiRow {
 impl ApiRow {
     /// Serves a request, as far as its client is allowed to.
     pub(in crate::api) fn serve(&self, call: Call<'_>) -> Result<Reply, Malformed> {
-        // A removed node learns of no leader, and librdkafka asks no other node while this one answers.
-        if call.api.log.is_removed() {
-            return Ok(answered(None));
-        }
-        // The ACLs may have changed. The client connects again, to this node or another.
-        if self.key != ApiKey::ApiVersions && !call.api.log.is_current() && !call.api.has_fixed_rights(call.caller) {
-            return Ok(answered(None));
+        if let Some(reason) = self.close_instead(call.api, call.caller) {
+            return Ok(Reply::close(reason));
         }
         match call.access(self.key) {
             None => (self.handler)(call),
             Some(access) => (self.rule)(call, self.handler, access),
         }
+    }
+
+    /// Returns why this node cannot serve the request at all.
+    pub(in crate::api) fn close_instead(&self, api: &Api, caller: &Caller) -> Option<Close> {
+        // A removed node learns of no leader, and librdkafka asks no other node while this one answers.
+        if api.log.is_removed() {
+            return Some(Close::Removed);
+        }
+        // The ACLs may have changed. The client connects again, to this node or another.
+        let may_be_outdated = self.key != ApiKey::ApiVersions && !api.log.is_current() && !api.has_fixed_rights(caller);
+        may_be_outdated.then_some(Close::CatchingUp)
     }
 
     /// Returns whether the response may wait as long as the client allows, for records or for a group's members.
@@ -110,16 +115,16 @@ pub(in crate::api) enum When {
     Never,
     Always,
     /// Those for which the function holds. It gets the version and a body that has passed the schema check.
-    If(fn(&Api, i16, Bytes) -> bool),
+    If(fn(&Api, &Caller, i16, Bytes) -> bool),
 }
 
 impl When {
     /// Returns whether the column applies.
-    pub(in crate::api) fn holds(self, api: &Api, version: i16, body: &Bytes) -> bool {
+    pub(in crate::api) fn holds(self, api: &Api, caller: &Caller, version: i16, body: &Bytes) -> bool {
         match self {
             Self::Never => false,
             Self::Always => true,
-            Self::If(test) => test(api, version, body.clone()),
+            Self::If(test) => test(api, caller, version, body.clone()),
         }
     }
 }

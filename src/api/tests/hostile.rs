@@ -230,7 +230,7 @@ fn send(api: &Api, frame: Vec<u8>) -> Option<Reply> {
     let mut reply = api.call(&mut caller, Frame::parse(frame.into()).ok()?).ok()?.reply;
     let mut context = Context::from_waker(Waker::noop());
     let is_ready = match &mut reply {
-        Reply::Now(_) => true,
+        Reply::Now(_) | Reply::Last(..) => true,
         Reply::Later(answer) => answer.as_mut().poll(&mut context).is_ready(),
         Reply::Silent(done) => done.as_mut().poll(&mut context).is_ready(),
     };
@@ -259,9 +259,9 @@ fn every_damaged_request_gets_a_response_or_closes_its_connection() {
         prop_assert!(held < HELD_MAX, "{held} bytes held");
         let answered = async move {
             match reply {
-                Some(Reply::Later(answer)) => answer.await.is_some(),
-                Some(Reply::Silent(done)) => done.await,
-                Some(Reply::Now(_)) | None => true,
+                Some(Reply::Later(answer)) => answer.await.is_ok(),
+                Some(Reply::Silent(done)) => done.await.is_ok(),
+                Some(Reply::Now(_) | Reply::Last(..)) | None => true,
             }
         };
         waits.borrow_mut().push((row.name, runtime.spawn(answered)));

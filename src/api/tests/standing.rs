@@ -97,7 +97,7 @@ pub(in crate::api) fn name(name: &'static str) -> TopicName {
 pub(in crate::api) async fn ask<Q: Encodable, A: Decodable>(api: &Api, key: ApiKey, request: &Q, version: i16) -> A {
     let called = call(api, key, request, version);
     let answer = match called.reply {
-        Reply::Now(encoded) => encoded,
+        Reply::Now(encoded) | Reply::Last(encoded, _) => encoded,
         Reply::Later(answer) => answer.await.expect("an answer"),
         Reply::Silent(_) => panic!("no answer"),
     };

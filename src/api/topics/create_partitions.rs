@@ -16,9 +16,10 @@ use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, CreatePartitions
 use kafka_protocol::protocol::StrBytes;
 
 use super::{TOO_MANY_PARTITIONS, check_replicas, per_topic};
+use crate::api::context::decided;
 use crate::api::resources::faults::{Fault, NOT_CONTROLLER, fault};
 use crate::api::resources::{registry, replicas};
-use crate::api::{Api, Call, Malformed, Reply, encode, errors};
+use crate::api::{Api, Call, Close, Malformed, Reply, encode, errors};
 use crate::config::limits::PARTITIONS_PER_REQUEST_MAX;
 use crate::leader::request::{Request, Response};
 use crate::state::command::{ConfigChange, NewPartitions};
@@ -53,13 +54,13 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let changed = (!changes.is_empty()).then(|| call.submit(Request::AlterConfigs(changes)));
     let grown = call.submit(Request::CreatePartitions(more));
     Ok(Reply::later(async move {
-        let mut response = grown.await.ok()?;
+        let mut response = decided(grown).await?;
         if let Some(changed) = changed
-            && let Response::Refused(refusal) = changed.await.ok()?
+            && let Response::Refused(refusal) = decided(changed).await?
         {
             response = Response::Refused(refusal);
         }
-        let mut results = per_topic(response, plan.len())?.into_iter();
+        let mut results = per_topic(response, plan.len()).ok_or(Close::Internal)?.into_iter();
         let decide = |(name, planned): (TopicName, Result<NewPartitions, Fault>)| {
             let planned = planned.and_then(|more| match results.next().unwrap_or(Err(Refusal::FateUnknown)) {
                 Ok(_) => Ok(more),
@@ -70,7 +71,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             });
             (name, planned)
         };
-        Some(encode(&answered(plan.into_iter().map(decide).collect()), version))
+        Ok(encode(&answered(plan.into_iter().map(decide).collect()), version))
     }))
 }
 

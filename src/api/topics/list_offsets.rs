@@ -29,7 +29,7 @@ use kafka_protocol::messages::{
 use tokio::sync::Semaphore;
 
 use crate::api::view::PartitionRole;
-use crate::api::{Api, Call, Malformed, Reply, encode, errors};
+use crate::api::{Api, Call, Close, Malformed, Reply, encode, errors};
 use crate::config::limits::TIME_QUERIES_MAX;
 use crate::config::log_throttle::LogThrottle;
 use crate::read::{Isolation, SegmentError, Stable};
@@ -74,18 +74,18 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     Ok(Reply::later(async move {
         if !reads_files {
-            return Some(encode(&list(&Lookup::after_catch_up(&api).await, request, version), version));
+            return Ok(encode(&list(&Lookup::after_catch_up(&api).await, request, version), version));
         }
         let mut searched = request.topics.iter().filter(|topic| topic.partitions.iter().any(is_search));
         let is_cold = searched.any(|topic| may_be_evicted(&api, &topic.name));
-        let permit = (if is_cold { &COLD_TIME_QUERIES } else { &TIME_QUERIES }).acquire().await.ok()?;
+        let permit = (if is_cold { &COLD_TIME_QUERIES } else { &TIME_QUERIES }).acquire().await;
         let lookup = Lookup::after_catch_up(&api).await;
         let listed = tokio::task::spawn_blocking(move || {
             // Hold the permit until the search ends, even if the client disconnects first.
             let _permit = permit;
             list(&lookup, request, version)
         });
-        listed.await.ok().map(|response| encode(&response, version))
+        listed.await.map(|response| encode(&response, version)).map_err(|_| Close::Internal)
     }))
 }
 
@@ -147,7 +147,7 @@ pub fn handle_leader_epoch(call: Call<'_>) -> Result<Reply, Malformed> {
     }
     Ok(Reply::later(async move {
         let lookup = Lookup::after_catch_up(&api).await;
-        Some(encode(&ends_of_epochs(&lookup, request), version))
+        Ok(encode(&ends_of_epochs(&lookup, request), version))
     }))
 }
 

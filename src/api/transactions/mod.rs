@@ -33,8 +33,8 @@ use kafka_protocol::messages::{
 };
 use tokio::sync::oneshot;
 
-use super::context::{answered, refused};
-use super::{Call, Malformed, Reply, encode, errors};
+use super::context::{decided, refused};
+use super::{Call, Close, Malformed, Reply, encode, errors};
 use crate::leader::request::{
     AddOffsetsToTxn, AddPartitionsToTxn, Caller, Client, EndTxn, InitProducerId, MemberRef, Request, Response,
     TxnOffsetCommit,
@@ -142,7 +142,7 @@ pub fn add_partitions(call: Call<'_>) -> Result<Reply, Malformed> {
             let topics = results.pop().map(|result| result.topic_results).unwrap_or_default();
             AddPartitionsToTxnResponse::default().with_results_by_topic_v3_and_below(topics)
         };
-        Some(encode(&response, version))
+        Ok(encode(&response, version))
     }))
 }
 
@@ -171,7 +171,7 @@ fn add(call: &Call<'_>, transaction: AddPartitionsToTxnTransaction) -> Adding {
 }
 
 /// Waits for the result of one transaction. None closes the connection.
-async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddPartitionsToTxnResult> {
+async fn added(adding: Adding, version: i16, caller: &Caller) -> Result<AddPartitionsToTxnResult, Close> {
     const API: ApiKey = ApiKey::AddPartitionsToTxn;
     let count = adding.topics.iter().map(|topic| topic.partitions.len()).sum();
     let codes: Vec<i16> = match adding.outcome {
@@ -180,11 +180,11 @@ async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddParti
             let error = |known| if known { E::OperationNotAttempted } else { E::UnknownTopicOrPartition };
             known.into_iter().map(|known| errors::told(error(known), API)).collect()
         }
-        AddOutcome::Submitted(receiver) => match receiver.await.ok()? {
+        AddOutcome::Submitted(receiver) => match decided(receiver).await? {
             Response::Refused(refusal) => vec![errors::code(refusal, API, version, caller); count],
             Response::Parts(parts) => parts.into_iter().map(|part| code_of(part, API, version, caller)).collect(),
             Response::Done => vec![0; count],
-            _ => return None,
+            _ => return Err(Close::Internal),
         },
     };
     let mut codes = codes.into_iter();
@@ -197,7 +197,7 @@ async fn added(adding: Adding, version: i16, caller: &Caller) -> Option<AddParti
         AddPartitionsToTxnTopicResult::default().with_name(topic.name).with_results_by_partition(partitions)
     });
     let topics = topics.collect();
-    Some(AddPartitionsToTxnResult::default().with_transactional_id(adding.transactional_id).with_topic_results(topics))
+    Ok(AddPartitionsToTxnResult::default().with_transactional_id(adding.transactional_id).with_topic_results(topics))
 }
 
 fn code_of(part: Result<(), Refusal>, api: ApiKey, version: i16, caller: &Caller) -> i16 {
@@ -310,7 +310,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         .flat_map(|topic| topic.partitions.iter().map(|part| (&**topic.name, part.partition_index)));
     // Kafka checks the group id first, so an invalid one opens no transaction.
     let nameless = request.group_id.is_empty().then_some(Refusal::InvalidGroupId);
-    let refused = call.leadership_refusal().or(nameless);
+    let refusal = call.leadership_refusal().or(nameless);
     let found = locate(&call, named);
     let written = request.topics.iter().flat_map(|topic| &topic.partitions);
     let offsets: Vec<OffsetWrite> = written
@@ -346,8 +346,8 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         let code = |refusal| errors::code(refusal, API, version, &caller);
         Some(encode(&offsets_committed(response, topics, found, count, code)?, version))
     };
-    Ok(match refused {
-        Some(refusal) => answered(respond(Response::Refused(refusal))),
+    Ok(match refusal {
+        Some(refusal) => Call::answer_of(refused(refusal), respond),
         None => call.answer(Request::TxnOffsetCommit(commit), respond),
     })
 }

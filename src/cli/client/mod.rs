@@ -57,8 +57,13 @@ impl Client {
 
     fn connect_with_flags(bootstrap: &str) -> Result<Self, Error> {
         let (credentials, advice) = (super::login::get().credentials()?, ("--tls", "--tls or --user"));
-        let options =
-            Options { name: "katomic-cli", credentials, timeout: RESPONSE_WITHIN, checks_responses: false, advice };
+        let options = Options {
+            name: crate::types::COMMAND_SOFTWARE,
+            credentials,
+            timeout: RESPONSE_WITHIN,
+            checks_responses: false,
+            advice,
+        };
         Self::connect_with(bootstrap, &Arc::new(options))
     }
 

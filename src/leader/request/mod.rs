@@ -7,8 +7,9 @@
 mod caller;
 mod classes;
 pub(super) mod consumer_group;
+pub(crate) mod habits;
 pub(crate) mod queues;
-pub(crate) mod software;
+pub mod software;
 pub(super) mod transactions;
 
 use std::collections::BTreeMap;

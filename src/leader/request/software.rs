@@ -1,32 +1,79 @@
 //! Recognises a client's library and its version by the software name and version of ApiVersions (KIP-511).
 //!
-//! Every rule that depends on the client's library asks this module, so that they all agree on a wrapper.
+//! Only the table in `habits` asks for the library, so that all rules agree on a wrapper.
+
+use std::sync::Arc;
+
+use crate::types::{BENCH_SOFTWARE, COMMAND_SOFTWARE, RELAY_SOFTWARE};
+
+/// What a client has said of itself in ApiVersions v3 or later. The default is a client that has said nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Software(Option<Arc<Named>>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Named {
+    sent: [Box<str>; 2],
+    library: Library,
+    version: [u32; 3],
+}
+
+impl Software {
+    /// Recognises the library.
+    pub fn new(name: &str, version: &str) -> Self {
+        let library = Library::of(name, version);
+        // During an upgrade, a follower of 0.6 passes on the version 2 for every client, and marks older ones so.
+        let own = if name.ends_with("-before-2") { [0; 3] } else { library.version(version) };
+        let named = || Arc::new(Named { sent: [name.into(), version.into()], library, version: own });
+        Self((!name.is_empty()).then(named))
+    }
+
+    /// Returns the name and the version as the client has sent them.
+    pub fn sent(&self) -> Option<[&str; 2]> {
+        self.0.as_ref().map(|named| named.sent.each_ref().map(|word| &**word))
+    }
+
+    /// Returns the library and its own version.
+    pub(super) fn release(&self) -> (Library, [u32; 3]) {
+        self.0.as_ref().map_or((Library::Unnamed, [0; 3]), |named| (named.library, named.version))
+    }
+}
+
+/// The newest version of this name, for tests.
+#[cfg(any(test, feature = "simulation"))]
+impl From<&str> for Software {
+    fn from(name: &str) -> Self {
+        Self::new(name, "99")
+    }
+}
 
 /// A Kafka client library.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Library {
+pub(super) enum Library {
     Java,
     /// It, or one of its wrappers.
     Librdkafka,
     FranzGo,
     Sarama,
     KafkaPython,
-    KafkaJs,
+    /// `katomic bench` and `katomic relay`.
+    KatomicProducer,
+    /// The other commands of `katomic`.
+    KatomicCommand,
     /// Another name. It may still be librdkafka or franz-go, because applications can rename those.
     Unrecognised,
-    /// The client has sent no name.
+    /// The client has sent no name. KafkaJS is one: it stops at ApiVersions v2.
     Unnamed,
 }
 
 impl Library {
-    pub(crate) fn of(name: &str, version: &str) -> Self {
+    fn of(name: &str, version: &str) -> Self {
         match name {
-            "" => Self::Unnamed,
             "apache-kafka-java" => Self::Java,
             "kgo" => Self::FranzGo,
             "sarama" => Self::Sarama,
             "kafka-python" => Self::KafkaPython,
-            "kafkajs" => Self::KafkaJs,
+            BENCH_SOFTWARE | RELAY_SOFTWARE => Self::KatomicProducer,
+            COMMAND_SOFTWARE => Self::KatomicCommand,
             _ if name.contains("rdkafka") || name.starts_with("confluent-kafka-") => Self::Librdkafka,
             // Karafka names the library only here.
             _ if version.contains("rdkafka-") => Self::Librdkafka,
@@ -35,7 +82,7 @@ impl Library {
     }
 
     /// Returns the library's own major, minor and patch version. What cannot be read is 0, and so counts as old.
-    pub(crate) fn version(self, sent: &str) -> [u32; 3] {
+    fn version(self, sent: &str) -> [u32; 3] {
         // Wrappers send `1.2.0-librdkafka-2.8.0`, with their own version first.
         let own = sent.rsplit("rdkafka-").next().unwrap_or(sent).trim_start_matches('v');
         let mut numbers = own.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).fuse();

@@ -13,6 +13,7 @@ use super::stage::{Place, Stage};
 use super::stages::StageHandler;
 use super::{Transactions, validate_producer};
 use crate::leader::EventContext;
+use crate::leader::request::habits::ADDS_NOTHING_AFTER_COMMIT;
 use crate::leader::request::{Caller, Response, Token};
 use crate::state::command::FeatureLevel;
 
@@ -29,7 +30,7 @@ impl StageHandler<'_> {
             let is_open_in_log = stage.place.steps().is_some_and(|steps| steps.named().is_some());
             stage.is_live()
                 && cx.machine.feature_level() >= FeatureLevel::RESTARTS
-                && (is_open_in_log || caller.is_librdkafka_2())
+                && (is_open_in_log || caller.has(ADDS_NOTHING_AFTER_COMMIT))
         };
         match self.transactions.stage_mut(id).filter(|stage| is_early(stage)) {
             Some(stage) => {

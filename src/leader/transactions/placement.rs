@@ -19,7 +19,9 @@ use crate::config::limits;
 use crate::leader::EventContext;
 use crate::leader::proposals::Purpose;
 use crate::leader::request::Caller;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::{
+    FRAMEWORK_BY_CLIENT_ID, FRAMEWORK_BY_TRANSACTIONAL_ID, REPEATS_LOST_TRANSACTIONS,
+};
 use crate::state::Machine;
 use crate::state::command::{Command, FeatureLevel};
 
@@ -37,8 +39,6 @@ const THRESHOLD_MS_MAX: u64 = 2_000;
 const AGE_MS_MAX: u64 = 1_000;
 /// A producer with a longer `transaction.timeout.ms` expects to keep transactions open.
 const TIMEOUT_MS_MAX: i32 = 60_000;
-/// Ids of Hazelcast Jet, which resumes transactions, and of the Kafka Connect leader.
-const LOGGED_ID_PREFIXES: [&str; 2] = ["jet.job-", "connect-cluster-"];
 
 /// The value of `katomic.txn.staging` for one term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -152,21 +152,6 @@ impl Placement {
     pub fn age_ms_max(&self) -> u64 {
         AGE_MS_MAX.max(self.threshold_ms())
     }
-}
-
-/// Returns whether this client reports a lost transaction as an abortable error, so that it can be repeated.
-fn repeats_lost_transactions(caller: &Caller) -> bool {
-    matches!(caller.library(), Library::Librdkafka | Library::Java | Library::FranzGo | Library::Sarama)
-        || matches!(&*caller.software, crate::types::BENCH_SOFTWARE | crate::types::RELAY_SOFTWARE)
-}
-
-/// Returns whether a framework that cannot repeat a transaction has generated this id.
-///
-/// Camel joins the endpoint's id, which is `endpoint` and a counter, and the route's, which the user may choose.
-fn is_generated_id(id: &str) -> bool {
-    let counter = id.strip_prefix("endpoint").and_then(|rest| rest.split_once('-')).map(|(counter, _route)| counter);
-    counter.is_some_and(|counter| !counter.is_empty() && counter.bytes().all(|byte| byte.is_ascii_digit()))
-        || LOGGED_ID_PREFIXES.iter().any(|prefix| id.starts_with(prefix))
 }
 
 impl StageHandler<'_> {
@@ -307,18 +292,13 @@ impl Transactions {
 
     /// Returns why this producer's transactions are logged however it behaves.
     fn lasting_reason(&self, machine: &Machine, id: &str, caller: &Caller) -> Option<LoggedReason> {
-        // Kafka Streams, Kafka Connect, and Quarkus, which aborts after a failed commit and then reports a success.
-        let is_framework = || {
-            caller.client_id.contains("-StreamThread-")
-                || ["connector-", "kafka-producer-"].iter().any(|prefix| caller.client_id.starts_with(prefix))
-        };
         Some(match self.mode(machine) {
             mode if mode == Mode::Replicated || self.is_draining() => LoggedReason::Staging,
             _ if self.is_listed(id) => LoggedReason::IdPrefix,
             Mode::Memory => return None,
-            _ if is_generated_id(id) => LoggedReason::IdPrefix,
-            _ if is_framework() => LoggedReason::Framework,
-            _ if !repeats_lost_transactions(caller) => LoggedReason::Client,
+            _ if caller.has_as(id, FRAMEWORK_BY_TRANSACTIONAL_ID) => LoggedReason::IdPrefix,
+            _ if caller.has(FRAMEWORK_BY_CLIENT_ID) => LoggedReason::Framework,
+            _ if !caller.has(REPEATS_LOST_TRANSACTIONS) => LoggedReason::Client,
             _ if machine.transactions().get(id).is_none_or(|it| it.timeout_ms > TIMEOUT_MS_MAX) => {
                 LoggedReason::Timeout
             }

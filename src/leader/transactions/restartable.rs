@@ -20,14 +20,13 @@ use super::aborts::AbortCause;
 use super::placement::Mode;
 use super::stages::StageHandler;
 use crate::leader::EventContext;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::{
+    ADDS_NOTHING_AFTER_COMMIT, KEEPS_A_FENCED_PRODUCER, REPORTS_FENCING, RESTARTS_WHEN_FENCED,
+};
 use crate::leader::request::{Caller, Request, Response, Token};
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::types::Refusal;
-
-/// The default client id of WaterDrop and Karafka, which never replace a fenced producer.
-const WATERDROP: &str = "waterdrop";
 
 impl StageHandler<'_> {
     /// Refuses a request if an earlier leader gave its id a TV1 grant, and no later transaction is known. Returns
@@ -50,7 +49,7 @@ impl StageHandler<'_> {
             Request::InitProducerId(_) => cx.reply(token, fenced),
             Request::EndTxn(_) => cx.reply_confirmed(token, fenced),
             // Unless the request is invalid or repeats a committed batch, it opens an aborted stage.
-            _ if caller.is_librdkafka_2() => return false,
+            _ if caller.has(ADDS_NOTHING_AFTER_COMMIT) => return false,
             Request::Produce(produce) => {
                 cx.reply(token, Response::Produced(vec![Err(Refusal::InvalidProducerEpoch); produce.batches.len()]));
             }
@@ -69,14 +68,13 @@ impl Transactions {
     pub(super) fn is_restartable(&self, machine: &Machine, id: &str, caller: &Caller) -> bool {
         let is_listed = || {
             self.staging.restartable_id_prefixes.iter().any(|prefix| id.starts_with(prefix))
-                && matches!(caller.library(), Library::Librdkafka | Library::Java)
+                && caller.has(REPORTS_FENCING)
         };
-        // Java is left out: after PRODUCER_FENCED, Spring's listener drops the rest of its poll, and does not seek.
         let is_worker = || {
             self.staging.is_restartable_auto
                 && self.live(id).is_some_and(|stage| !stage.offsets.is_empty())
-                && caller.is_librdkafka_2()
-                && *caller.client_id != *WATERDROP
+                && caller.has(RESTARTS_WHEN_FENCED)
+                && !caller.has(KEEPS_A_FENCED_PRODUCER)
         };
         // A leader without this level would not fence.
         machine.feature_level() >= FeatureLevel::ATOMIC && (is_listed() || is_worker())

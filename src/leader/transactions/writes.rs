@@ -13,9 +13,7 @@
 //! A Produce with an earlier epoch or producer id gets INVALID_PRODUCER_EPOCH, and with an unknown or expired one
 //! INVALID_PRODUCER_ID_MAPPING.
 //!
-//! The base offset of a staged batch is −1 for Java, franz-go, kafka-python and kafkajs. Other clients add each
-//! record's index to it and would report plausible but wrong offsets, so they get minus the record count. Kafka Streams
-//! and Kafka Connect get a lower bound instead.
+//! A staged batch has no offset yet. `api::produce` chooses what its client is told instead.
 
 use std::sync::Arc;
 

@@ -114,7 +114,7 @@ pub(super) fn caller() -> Arc<Caller> {
     let text: Arc<str> = "".into();
     Arc::new(Caller {
         connection: ConnectionId(1),
-        software: text.clone(),
+        software: "".into(),
         client_id: text.clone(),
         principal: "User:ANONYMOUS".into(),
         host: text,

@@ -35,6 +35,21 @@ fn a_busy_application_gets_a_small_first_response_and_then_all_that_it_asks_for(
 }
 
 #[test]
+fn a_relayed_fetch_of_the_http_proxy_is_not_limited_like_a_first_response() {
+    const RELAYED_TAG: &[u8] = &[1, 0xc1, 0x96, 0x01, 0];
+    let Some(broker) = Broker::own(&[]) else { return };
+    let request = fetch_of_backlog(&broker);
+    for (client_id, is_limited) in [("http-proxy", false), ("other", true)] {
+        let mut client = broker.connect().named(client_id);
+        // ApiVersions v3 without a client id, whose header has the tag of a node that relays.
+        let greeting = [&[0, 18, 0, 3, 0, 0, 0, 0, 0, 0], RELAYED_TAG, b"\x05wire\x021\0"].concat();
+        client.write(&[&(greeting.len() as u32).to_be_bytes()[..], &greeting].concat());
+        client.receive_raw().expect("an answer");
+        assert_eq!(fetched_bytes(&mut client, &request) <= FIRST_BYTES, is_limited, "{client_id}");
+    }
+}
+
+#[test]
 fn clients_that_leave_their_responses_unread_take_no_share_of_the_limit() {
     let Some(broker) = Broker::own(&[&format!("{LIMIT}=20000000")]) else { return };
     let request = fetch_of_backlog(&broker);

@@ -105,7 +105,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
         if asks_for_leaders && api.doubts_leader() {
             return Ok(Reply::later(async move {
                 api.cluster.confirm_leader().await;
-                Some(respond(&api, &failed))
+                Ok(respond(&api, &failed))
             }));
         }
         return Ok(Reply::Now(respond(&api, &failed)));

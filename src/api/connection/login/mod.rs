@@ -20,6 +20,7 @@ use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 
+use crate::api::{Close, Fault};
 use crate::config::security::{Mechanism, SaslSettings};
 use crate::sasl::oauth::{TokenError, Validator};
 use crate::sasl::scram::{self, Challenge, ClientFirst, WRONG_PASSWORD};
@@ -35,7 +36,7 @@ const FAILURE_DELAY: Duration = Duration::from_millis(100);
 const RENEWAL_GRACE: Duration = Duration::from_secs(10);
 
 /// Why a connection from before that is closed.
-pub(in crate::api) const TURNED_ON: &str = "logins were turned on for the cluster";
+pub(in crate::api) const TURNED_ON: Fault = Fault::Login(Close::LoginRequired, "logins were turned on for the cluster");
 
 /// The SASL side of one listener.
 pub(crate) struct Authenticator {
@@ -106,11 +107,12 @@ impl Session {
     }
 
     /// `grace` is how long the session outlasts its expiry, or `None` if the expiry does not count now.
-    fn ended(&self, security: &Security, grace: Option<Duration>) -> Option<&'static str> {
+    fn ended(&self, security: &Security, grace: Option<Duration>) -> Option<Fault> {
         if self.is_deleted(security) {
-            return Some("the user was deleted");
+            return Some(Fault::Login(Close::LoginEnded, "the user was deleted"));
         }
-        (Instant::now().checked_duration_since(self.ends?)? >= grace?).then_some("the login has expired")
+        let has_expired = Instant::now().checked_duration_since(self.ends?)? >= grace?;
+        has_expired.then_some(Fault::Login(Close::LoginEnded, "the login has expired"))
     }
 }
 
@@ -148,16 +150,16 @@ impl Login {
     }
 
     /// Admits a request, and returns the principal if there is a session. An error closes the connection.
-    pub fn admit(&self, key: ApiKey, security: &Security) -> Result<Option<Arc<str>>, &'static str> {
+    pub fn admit(&self, key: ApiKey, security: &Security) -> Result<Option<Arc<str>>, Fault> {
         let mut state = self.state.lock();
         let refusal = match (&state.step, &state.session, key) {
             (Step::Idle, Some(session), _) => {
                 session.ended(security, (key != ApiKey::SaslHandshake).then_some(Duration::ZERO))
             }
             (Step::Idle, None, ApiKey::ApiVersions | ApiKey::SaslHandshake) => None,
-            (Step::Idle, None, _) => Some("this listener requires SASL, and the client has not logged in"),
+            (Step::Idle, None, _) => Some(Fault::Login(Close::LoginRequired, "this listener requires SASL")),
             (Step::Chosen(_) | Step::Challenged(..), _, ApiKey::SaslAuthenticate) if !state.is_raw => None,
-            _ => Some("a request came during a login, or after a failed one"),
+            _ => Some(Fault::Login(Close::LoginFailed, "a request came during a login, or after a failed one")),
         };
         if let Some(refusal) = refusal {
             state.step = Step::Failed;
@@ -176,10 +178,10 @@ impl Login {
     }
 
     /// Returns why the connection must be closed. An expired login may finish the requests that it began in time.
-    pub fn ended(&self, security: &Security, is_idle: bool) -> Option<&'static str> {
+    pub fn ended(&self, security: &Security, is_idle: bool) -> Option<Fault> {
         let state = self.state.lock();
         let grace = match state.step {
-            Step::Failed => return is_idle.then_some("the login failed"),
+            Step::Failed => return is_idle.then_some(Fault::Login(Close::LoginFailed, "the login failed")),
             Step::Idle => Duration::ZERO,
             Step::Chosen(_) | Step::Challenged(..) | Step::Checking => RENEWAL_GRACE,
         };

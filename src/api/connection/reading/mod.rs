@@ -12,9 +12,9 @@ use std::time::Instant;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::software::Returns;
 use crate::api::Caller;
 use crate::egress::ResponseSize;
+use crate::leader::request::habits::LEAVES_A_DEAD_FOLLOWER;
 use crate::types::TopicPartition;
 use redirects::{Clients, Redirects};
 use visit::Visit;
@@ -47,7 +47,8 @@ pub(in crate::api) struct Reading {
 #[derive(Debug, Default)]
 pub(in crate::api) struct State {
     is_registered: bool,
-    pub returns: Returns,
+    /// Whether its client may be moved to a follower. The first fetch sets it.
+    pub leaves_dead_follower: bool,
     /// The first partition for which the last response had no room.
     pub passed_over: Option<TopicPartition>,
     /// The bytes of records that are not in `rate` yet.
@@ -83,6 +84,7 @@ impl Reading {
     pub fn of_fetch(self: &Arc<Self>, caller: &Caller, now: Instant) -> MutexGuard<'_, State> {
         let mut state = self.state();
         if !std::mem::replace(&mut state.is_registered, true) {
+            state.leaves_dead_follower = caller.has(LEAVES_A_DEAD_FOLLOWER);
             state.redirects = self.node.clients.connect(caller, now);
             let mut connections = self.node.connections.lock();
             if connections.len() == connections.capacity() {

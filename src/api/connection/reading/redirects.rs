@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::api::Caller;
 use crate::leader::request::Client;
-use crate::leader::request::software::Library;
+use crate::leader::request::habits::FETCHES_AFTER_A_REDIRECT;
 use crate::read::sessions::{Named, Wanted};
 use crate::types::Offset;
 
@@ -150,7 +150,7 @@ impl Clients {
         let client = self.hasher.hash_one(Client::of(caller));
         let left = self.left.lock().remove(&client).filter(|(_, until)| now < *until);
         let left = left.map(|(redirects, _)| redirects).unwrap_or_default();
-        let sends_echoes = matches!(caller.library(), Library::Librdkafka | Library::Unrecognised);
+        let sends_echoes = caller.has(FETCHES_AFTER_A_REDIRECT);
         Redirects { client, sends_echoes, ..left }
     }
 

@@ -17,7 +17,7 @@ use kafka_protocol::protocol::Decodable;
 pub use crate::api::connection::link::{Link, leader};
 use crate::api::table::row_of;
 use crate::api::view::{View, id};
-use crate::api::{APIS, Api, Called, Encoded, Frame, Reply, encode};
+use crate::api::{APIS, Api, Called, Close, Encoded, Frame, Reply, encode};
 use crate::leader::request::Caller;
 use crate::types::varint;
 
@@ -34,8 +34,8 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
         // The rest of the response header comes with the leader's bytes.
         Some(Called { row: frame.row, correlation_id: frame.correlation_id, header_version: 0, reply })
     };
-    let closed = || called(Reply::later(std::future::ready(None)));
-    let here = || if api.link.may_answer(APIS[frame.row].key) { None } else { closed() };
+    let closed = |reason| called(Reply::close(reason));
+    let here = || if api.link.may_answer(APIS[frame.row].key) { None } else { closed(Close::LeaderChanged) };
     if api.cluster.serving().is_ok() {
         return here();
     }
@@ -45,20 +45,24 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
         return here();
     }
     if api.link.is_outdated(status.term) && must_not_be_late(api, caller, frame) {
-        return closed();
+        return closed(Close::LateRequest);
     }
-    let Some(upstream) = api.link.upstream(api.peer_route(), &status, caller) else { return closed() };
+    let Some(upstream) = api.link.upstream(api.peer_route(), &status, caller) else {
+        return closed(Close::LeaderChanged);
+    };
     let fitting = APIS[frame.row].is_fetch().then(|| api.response_bytes_max(caller, std::time::Instant::now()));
     let limited = fitting.and_then(|bytes_max| limited_to(frame, bytes_max));
-    let Some(written) = upstream.send(limited.unwrap_or_else(|| frame.bytes.clone())) else { return closed() };
+    let Some(written) = upstream.send(limited.unwrap_or_else(|| frame.bytes.clone())) else {
+        return closed(Close::ForwardFailed);
+    };
     let (cluster, leader, term) = (api.cluster.clone(), status.leader.unwrap_or_default(), status.term);
     if expects_no_answer(frame) {
         // A write to a vanished host blocks without an error, so also watch for a leader change.
         return called(Reply::Silent(Box::pin(async move {
             tokio::select! {
                 biased;
-                written = written => written.is_ok(),
-                () = cluster.led_otherwise(leader, term) => false,
+                written = written => written.map(drop).map_err(|_| Close::ForwardFailed),
+                () = cluster.led_otherwise(leader, term) => Err(Close::LeaderChanged),
             }
         })));
     }
@@ -67,18 +71,18 @@ pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
     called(Reply::later(async move {
         let answer = tokio::select! {
             biased;
-            answer = upstream.answer(correlation_id) => answer.ok()?,
-            () = cluster.led_otherwise(leader, term) => return None,
+            answer = upstream.answer(correlation_id) => answer.map_err(|_| Close::ForwardFailed)?,
+            () = cluster.led_otherwise(leader, term) => return Err(Close::LeaderChanged),
         };
         match view {
             Some(view) => {
                 let mut answer = answer;
                 let flexible = key.response_header_version(version) >= 1;
                 let header = answer.split_to(if flexible { 1 } else { 0 }.min(answer.len()));
-                let body = named_alone(answer, key, version, &view)?;
-                Some(std::iter::once(header.into()).chain(body).collect())
+                let body = named_alone(answer, key, version, &view).ok_or(Close::ForwardFailed)?;
+                Ok(std::iter::once(header.into()).chain(body).collect())
             }
-            None => Some(vec![answer.into()]),
+            None => Ok(vec![answer.into()]),
         }
     }))
 }

@@ -69,7 +69,7 @@ async fn a_proxy_forwards_requests_to_the_leader_and_advertises_only_itself() {
             let produced: m::ProduceResponse = ask(&follower, ApiKey::Produce, &request, 9).await;
             assert_eq!(produced.responses[0].partition_responses[0].error_code, 0, "{acks}");
         } else if let Reply::Silent(done) = call(&follower, ApiKey::Produce, &request, 9).reply {
-            assert!(done.await);
+            assert_eq!(done.await, Ok(()));
         } else {
             panic!("acks=0 has no answer");
         }
@@ -152,7 +152,7 @@ async fn a_proxy_closes_client_connections_when_the_leader_changes() {
         status.leader = leader;
         follower.cluster.pretended = Some(status.clone());
         let Reply::Later(answer) = call(&follower, ApiKey::Metadata, &listing, 9).reply else { panic!("later") };
-        assert!(answer.await.is_none(), "{leader:?}");
+        assert!(answer.await.is_err(), "{leader:?}");
     }
     let fresh = follower.for_connection();
     let answered: m::MetadataResponse = ask(&fresh, ApiKey::Metadata, &listing, 9).await;
@@ -170,13 +170,13 @@ async fn a_proxy_that_refused_a_produce_disconnects_instead_of_forwarding_the_ne
     let Reply::Later(answer) = call(&follower, ApiKey::Produce, &producing(9, -1, "t"), 9).reply else {
         panic!("later")
     };
-    assert!(answer.await.is_none(), "the client connects anew, and begins with the first");
+    assert!(answer.await.is_err(), "the client connects anew, and begins with the first");
 }
 
 /// Returns whether the proxy closes the connection instead of relaying the request.
 async fn closes(proxy: &Api, key: ApiKey, request: &impl Encodable, version: i16) -> bool {
     let Reply::Later(answer) = call(proxy, key, request, version).reply else { panic!("{key:?} is relayed") };
-    answer.await.is_none()
+    answer.await.is_err()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +241,7 @@ async fn a_forwarded_request_is_not_forwarded_again() {
         host: "".into(),
     });
     follower.call(&mut caller, Frame::parse(header.freeze()).unwrap()).unwrap();
-    assert_eq!(&*caller.software, "kgo");
+    assert_eq!(caller.software.sent().unwrap()[0], "kgo");
     let produced: m::ProduceResponse = ask(&follower, ApiKey::Produce, &producing(11, -1, "t"), 11).await;
     let part = &produced.responses[0].partition_responses[0];
     assert_eq!((part.error_code, part.current_leader.leader_id.0), (6, -1), "nor is a node named that it cannot reach");

@@ -29,8 +29,9 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::offsets::locate;
 use crate::api::connection::link;
+use crate::api::context::decided;
 use crate::api::resources::groups::{GROUP_OPERATIONS, each_once, undescribed};
-use crate::api::{Call, Malformed, Reply, encode, errors};
+use crate::api::{Call, Close, Malformed, Reply, encode, errors};
 use crate::leader::request::queues::{QueueRequest, ShareRequest};
 use crate::leader::request::{DeleteOffsets, DescribedGroup, DescribedMember, ListedGroup, Request, Response};
 use crate::state::group_offsets::GroupOffsetsTable;
@@ -201,19 +202,21 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
     let others: Vec<_> = groups.iter().filter(|id| known.get(id).is_none()).map(arc).collect();
     let (count, of_others) = (others.len(), call.submit(Request::DeleteGroups(others)));
     Ok(Reply::later(async move {
-        let (mut of_others, mut results) = (per_part(of_others.await.ok()?, count)?.into_iter(), Vec::new());
+        let mut of_others = per_part(decided(of_others).await?, count).ok_or(Close::Internal)?.into_iter();
+        let mut results = Vec::new();
         for of_share in of_shares {
-            results.push(match of_share {
-                Some(response) => per_part(response.await.ok()?, 1)?.pop()?,
-                None => of_others.next()?,
-            });
+            let result = match of_share {
+                Some(response) => per_part(decided(response).await?, 1).and_then(|mut parts| parts.pop()),
+                None => of_others.next(),
+            };
+            results.push(result.ok_or(Close::Internal)?);
         }
         let code = |refusal| errors::code(refusal, ApiKey::DeleteGroups, version, &caller);
         let result = |(id, result): (GroupId, Result<(), Refusal>)| {
             DeletableGroupResult::default().with_group_id(id).with_error_code(result.map_or_else(code, |()| 0))
         };
         let results = groups.into_iter().zip(results).map(result).collect();
-        Some(encode(&DeleteGroupsResponse::default().with_results(results), version))
+        Ok(encode(&DeleteGroupsResponse::default().with_results(results), version))
     }))
 }
 

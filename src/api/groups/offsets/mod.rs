@@ -31,8 +31,9 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 
-use crate::api::context::{answered, refused as refused_as};
-use crate::api::{Call, Malformed, Reply, encode, errors};
+use crate::api::context::{decided, refused as refused_as};
+use crate::api::{Call, Close, Malformed, Reply, encode, errors};
+use crate::leader::request::habits::GIVES_UP_OFFSET_FETCH;
 use crate::leader::request::{Client, FetchedOffset, MemberRef, OffsetCommit, OffsetFetch, Request, Response};
 use crate::log::Log;
 use crate::state::Machine;
@@ -84,7 +85,7 @@ pub fn commit(call: Call<'_>) -> Result<Reply, Malformed> {
         Some(encode(&commit_response(response, topics, &found, code)?, version))
     };
     Ok(match not_leader {
-        Some(refusal) => answered(respond(Response::Refused(refusal))),
+        Some(refusal) => Call::answer_of(refused_as(refusal), respond),
         None => call.answer(Request::OffsetCommit(commit), respond),
     })
 }
@@ -210,19 +211,17 @@ pub fn fetch(call: Call<'_>) -> Result<Reply, Malformed> {
         let code = |refusal| errors::code(refusal, ApiKey::OffsetFetch, version, &caller);
         let mut groups = Vec::with_capacity(fetching.len());
         for Fetching { group, requested, found, answer } in fetching {
-            groups.push(fetched(&log, group, requested, &found, answer.await.ok()?, code)?);
+            groups.push(fetched(&log, group, requested, &found, decided(answer).await?, code).ok_or(Close::Internal)?);
         }
-        let must_close = caller.is_librdkafka() && groups.iter().any(|group| stalls_librdkafka(group.code));
-        (!must_close).then(|| encode(&fetch_response(groups, version), version))
+        if groups.iter().any(|group| is_given_up(group.code)) && caller.has(GIVES_UP_OFFSET_FETCH) {
+            return Err(Close::StuckConsumer);
+        }
+        Ok(encode(&fetch_response(groups, version), version))
     }))
 }
 
-/// Returns whether librdkafka gives an OffsetFetch up after this error code, although another node could answer.
-///
-/// Its consumer then keeps its new partitions, but reads none of them until the next rebalance. After a lost connection
-/// it looks for the coordinator and asks again. See `rd_kafka_handle_OffsetFetch` and
-/// `rd_kafka_assignment_apply_offsets` in its source.
-fn stalls_librdkafka(code: i16) -> bool {
+/// Returns whether a client that [gives up](GIVES_UP_OFFSET_FETCH) does so after this error code.
+fn is_given_up(code: i16) -> bool {
     [ResponseError::NotCoordinator, ResponseError::CoordinatorNotAvailable].iter().any(|error| error.code() == code)
 }
 
@@ -272,7 +271,7 @@ fn submit_group(
     Fetching { group, requested, found, answer }
 }
 
-/// Builds one group's result. None closes the connection.
+/// Builds one group's result. Returns None for a response of another request.
 fn fetched(
     log: &Log,
     group: GroupId,

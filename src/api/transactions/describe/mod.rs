@@ -29,11 +29,11 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::connection::link;
-use crate::api::context::wall_clock_ms;
+use crate::api::context::{decided, wall_clock_ms};
 use crate::api::errors::{self, WithError, told};
 use crate::api::resources::faults::check_name;
 use crate::api::view::PartitionRole;
-use crate::api::{Api, Call, Malformed, Reply, encode};
+use crate::api::{Api, Call, Close, Malformed, Reply, encode};
 use crate::config::limits::PATTERN_BYTES_MAX;
 use crate::leader::request::{Request, Response};
 use crate::leader::transactions::describe::{DescribedTransaction, ListedTransactions};
@@ -82,16 +82,16 @@ pub fn list(call: Call<'_>) -> Result<Reply, Malformed> {
     let wants_stuck = request.unknown_tagged_fields.contains_key(&STUCK_PRODUCER_TAG);
     let stuck = if wants_stuck { call.api.log.stuck_producers() } else { Vec::new() };
     Ok(Reply::later(async move {
-        let listed = match receiver.await.ok()? {
+        let listed = match decided(receiver).await? {
             Response::Transactions(all) => {
                 // Use a blocking thread: there may be very many transactions, and the pattern is tried on each.
                 let list = move || with_stuck(listed(&request, Some(&all), version), &stuck);
-                tokio::task::spawn_blocking(list).await.ok()?
+                tokio::task::spawn_blocking(list).await.map_err(|_| Close::Internal)?
             }
             Response::Refused(_) => loading(),
-            _ => return None,
+            _ => return Err(Close::Internal),
         };
-        Some(encode(&listed, version))
+        Ok(encode(&listed, version))
     }))
 }
 
@@ -238,8 +238,8 @@ pub fn producers(call: Call<'_>) -> Result<Reply, Malformed> {
     let (api, version) = (call.api.clone(), call.version);
     Ok(Reply::later(async move {
         // This scans all producers, so use a blocking thread.
-        let answer = tokio::task::spawn_blocking(move || written(&api, request)).await.ok()?;
-        Some(encode(&answer, version))
+        let answer = tokio::task::spawn_blocking(move || written(&api, request)).await.map_err(|_| Close::Internal)?;
+        Ok(encode(&answer, version))
     }))
 }
 

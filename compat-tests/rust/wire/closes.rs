@@ -1,0 +1,93 @@
+//! Every close of a connection has a reason in the log and in one counter, and some clients are spared a close.
+//!
+//! `compat-tests/closes` shows what real clients do after each.
+
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError as E;
+use kafka_protocol::messages as m;
+
+use super::client::{Client, NO_PID, batch, hello};
+use super::harness::http::{page_of, series};
+use super::harness::{Cluster, until};
+use super::producing;
+use super::requests::text;
+
+const ACLS: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+const OPEN_WITHOUT_ACLS: &str = "allow.everyone.if.no.acl.found=true";
+
+fn closes(cluster: &Cluster, node: usize, reason: &str) -> f64 {
+    let page = page_of(&cluster.node(node).admin, "/metrics").expect("the node serves its metrics").1;
+    series(&page, &format!(r#"katomic_connections_closed_total{{reason="{reason}"}}"#)).expect("the series exists")
+}
+
+/// Kills two nodes, and returns the third once it sends its clients away.
+fn left_alone(cluster: &mut Cluster) -> usize {
+    let left = cluster.await_leader() % 3 + 1;
+    (1..=3).filter(|node| *node != left).for_each(|node| cluster.kill(node));
+    until("it has no leader", || cluster.node(left).log().contains("reaches no leader and no majority"));
+    left
+}
+
+#[test]
+fn a_close_is_counted_once_and_logged_with_its_reason() {
+    let Some(cluster) = Cluster::start(&[]) else { return };
+    let (topic, leader) = (cluster.topic_by(1), cluster.await_leader());
+    let follower = leader % 3 + 1;
+    let without_acks = producing::request(&topic, vec![(0, batch(NO_PID, -1, &["a"]))]).with_acks(0);
+    let offsets = m::OffsetFetchRequest::default().with_group_id(m::GroupId(text("g"))).with_topics(None);
+    type Cause<'a> = &'a dyn Fn(&mut Client);
+    let cases: [(&str, Cause<'_>); 5] = [
+        ("unsupported", &|client| _ = client.send_raw(9_999, 0, &[])),
+        ("malformed", &|client| client.write(b"GET / HTTP/1.1\r\n\r\n")),
+        ("produce_failed", &|client| _ = client.send(&without_acks, 9)),
+        ("stuck_consumer", &|client| _ = client.send(&offsets, 7)),
+        ("rebootstrap", &|client| {
+            client.send_raw(18, 5, b"\x05wire\x021\x08another\0\0\0\x01\0");
+            client.receive_raw().expect("the response comes first");
+        }),
+    ];
+    for (reason, cause) in cases {
+        assert_eq!(closes(&cluster, follower, reason), 0.0, "{reason}");
+        let mut client = cluster.connect(follower).unwrap().introduced("librdkafka");
+        cause(&mut client);
+        assert!(client.is_closed(), "{reason}");
+        assert_eq!(closes(&cluster, follower, reason), 1.0, "{reason}");
+        let is_its_line = |line: &str| line.contains("connection closed") && line.contains(reason);
+        until(reason, || cluster.node(follower).log().lines().any(is_its_line));
+    }
+    assert_eq!(closes(&cluster, follower, "internal"), 0.0);
+}
+
+#[test]
+fn find_coordinator_is_always_answered_for_a_client_without_a_name() {
+    for settings in [&[][..], &[ACLS, OPEN_WITHOUT_ACLS]] {
+        let Some(mut cluster) = Cluster::start(settings) else { return };
+        let left = left_alone(&mut cluster);
+        let request = m::FindCoordinatorRequest::default().with_key(text("g"));
+        assert!(cluster.connect(left).unwrap().introduced("sarama").ask(&request, 2).is_none());
+
+        let mut client = cluster.connect(left).unwrap();
+        let mut ask = || client.ask(&request, 2).map(|it| (it.error_code, it.node_id.0)).expect("an answer");
+        assert_eq!(ask(), (E::CoordinatorNotAvailable.code(), -1));
+        // KafkaJS would give up after ten seconds of that error on each node.
+        until("the node names itself", || {
+            std::thread::sleep(Duration::from_millis(300));
+            ask() == (0, left as i32)
+        });
+    }
+}
+
+#[test]
+fn a_node_that_cannot_authorize_tells_franz_go_at_api_versions() {
+    let Some(mut cluster) = Cluster::start(&[ACLS, OPEN_WITHOUT_ACLS]) else { return };
+    let left = left_alone(&mut cluster);
+    let code = |software| cluster.connect(left).unwrap().ask(&hello(software), 3).map(|it| it.error_code);
+    until("its ACLs may be outdated", || code("kgo") == Some(E::LeaderNotAvailable.code()));
+    assert_eq!(code("sarama"), Some(0));
+
+    let mut other = cluster.connect(left).unwrap();
+    other.send(&m::HeartbeatRequest::default().with_group_id(m::GroupId(text("g"))), 4);
+    assert!(other.is_reset(), "franz-go would take a plain close for a missing login");
+    assert_eq!(closes(&cluster, left, "catching_up"), 1.0);
+}
