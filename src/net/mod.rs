@@ -13,16 +13,15 @@ mod admission;
 mod connection;
 mod end;
 mod frame;
+mod listeners;
 mod login;
 mod stream;
 mod write_queue;
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -44,10 +43,9 @@ use crate::types::acl::ANONYMOUS;
 use admission::Slot;
 pub(crate) use admission::{Admission, count_refusal, describe_metrics};
 use connection::{Connection, Shared};
+use listeners::accept;
+pub(crate) use listeners::{hold, listen};
 use stream::Stream;
-
-/// How long early clients are kept waiting. A cluster forms within this time, and waiting is faster than reconnecting.
-const HOLD_MAX: Duration = Duration::from_secs(5);
 
 /// Small requests may exceed `queued.max.request.bytes` by this part of it, so that bulk cannot keep them unread.
 const RESERVE_DIVISOR: usize = 64;
@@ -157,6 +155,11 @@ pub trait Service: Clone + Send + Unpin + 'static {
         None
     }
 
+    /// Returns a receiver that is true while this node is no member of its cluster.
+    fn removed(&self) -> watch::Receiver<bool> {
+        watch::channel(false).1
+    }
+
     /// Returns the reason for the last of [`Self::releases`].
     fn release_reason(&self) -> Close {
         Close::NoLeader
@@ -164,6 +167,10 @@ pub trait Service: Clone + Send + Unpin + 'static {
 }
 
 impl Service for Api {
+    fn removed(&self) -> watch::Receiver<bool> {
+        self.log.removed()
+    }
+
     fn release_reason(&self) -> Close {
         if self.log.lacks_leader() { Close::NoLeader } else { Close::DiskStalled }
     }
@@ -276,41 +283,6 @@ static METRICS: LazyLock<NetMetrics> = LazyLock::new(|| NetMetrics {
     latency: histogram!("redpanda_rpc_request_latency_seconds", "redpanda_server" => "kafka"),
 });
 
-/// Accepts the next client of any listener, and returns that listener's index with it.
-async fn accept(listeners: &[TcpListener]) -> (usize, io::Result<(TcpStream, SocketAddr)>) {
-    std::future::poll_fn(|context| {
-        let accepted = listeners.iter().enumerate().find_map(|(at, listener)| match listener.poll_accept(context) {
-            Poll::Ready(accepted) => Some((at, accepted)),
-            Poll::Pending => None,
-        });
-        accepted.map_or(Poll::Pending, Poll::Ready)
-    })
-    .await
-}
-
-/// Runs `ready` to its end without serving clients. For the first few seconds, clients wait in the listen backlog.
-/// After that their connections are closed, so that they try another node instead of waiting for their own timeout.
-pub async fn hold<T>(listeners: &[TcpListener], ready: impl Future<Output = T>) -> T {
-    tokio::pin!(ready);
-    if let Ok(ended) = tokio::time::timeout(HOLD_MAX, &mut ready).await {
-        return ended;
-    }
-    tracing::info!("clients are turned away until this node can serve");
-    loop {
-        tokio::select! {
-            biased;
-            ended = &mut ready => return ended,
-            (_, accepted) = accept(listeners) => match accepted {
-                Ok((socket, peer)) => {
-                    Close::Starting.record(&peer, "", None);
-                    end::reset(&socket);
-                }
-                Err(_) => tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await,
-            },
-        }
-    }
-}
-
 /// Serves each listener with its own service until `stop` turns true. Connections then have the close timeout to send
 /// their pending responses. The limits apply to all listeners together.
 pub async fn serve<S: Service>(listeners: Vec<(TcpListener, S)>, settings: NetSettings, stop: watch::Receiver<bool>) {
@@ -340,10 +312,11 @@ pub(crate) async fn serve_secured<S: Service>(
     mut stop: watch::Receiver<bool>,
 ) {
     let Sources { listeners, relayed, mut admission, requests } = sources;
-    let ((listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
+    let ((mut listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
         (listeners.into_iter().unzip(), relayed.unzip());
     let mut connections = JoinSet::new();
     let mut releases = services.first().and_then(|(service, _)| service.releases());
+    let mut removed = services.first().map(|(service, _)| service.removed());
     let reserve = Arc::new(Semaphore::new(settings.requests_bytes_max.min(REQUESTS_BYTES_MAX) / RESERVE_DIVISOR));
     let shared = Shared { requests, reserve, answers: Arc::default(), stop: stop.clone() };
     loop {
@@ -356,6 +329,13 @@ pub(crate) async fn serve_secured<S: Service>(
             Some(()) = async { releases.as_mut()?.changed().await.ok() } => {
                 services[0].0.release_reason().count(connections.len());
                 connections.abort_all();
+            }
+            Some(()) = is_removed(&mut removed, true) => {
+                let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
+                let until = futures_util::future::select(Box::pin(is_removed(&mut removed, false)), Box::pin(stopped));
+                if let Err(error) = listeners::refuse(&mut listeners, Close::Removed, until).await.map(drop) {
+                    tracing::error!(%error, "restart this node: it is a member again, but takes no clients");
+                }
             }
             Some(relayed) = async { relays.as_mut()?.recv().await } => match (permit(), &relay_service) {
                 (Ok(permit), Some(service)) => {
@@ -389,6 +369,11 @@ pub(crate) async fn serve_secured<S: Service>(
         Close::Stopping.count(connections.len());
         tracing::info!("connections are closed with responses outstanding");
     }
+}
+
+/// Waits until the node is removed from its cluster, or until it is not.
+async fn is_removed(removed: &mut Option<watch::Receiver<bool>>, wanted: bool) -> Option<()> {
+    removed.as_mut()?.wait_for(|is_removed| *is_removed == wanted).await.ok().map(drop)
 }
 
 fn log_refusal(peer: &dyn std::fmt::Display, limit: &str) {

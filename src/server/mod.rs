@@ -181,7 +181,7 @@ async fn serve(
     let (rooms, (views, schemas)) = (Arc::new(OnceLock::new()), watch::channel(None));
     // Bind before the replay, so that a port in use is reported at once. Serving starts after the replay.
     let of_admin = listen("admin", &config.admin_addr).await?.into_std()?;
-    let sockets = listen_for_clients(&config).await?;
+    let mut sockets = listen_for_clients(&config).await?;
     let advertised = advertised(&config, &sockets)?;
     let peers = if config.listens_for_peers { Some(listen("rpc", &config.rpc_addr).await?.into_std()?) } else { None };
     let (of_http, exposure) = (Arc::new(OnceLock::new()), page::exposure(&config, &security, &data_dir));
@@ -196,7 +196,7 @@ async fn serve(
         tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport, forming)))
     };
     let opened = tokio::select! {
-        opened = crate::net::hold(&sockets, opening) => opened.map_err(|panic| ServerError::Failed(panic.to_string()))??,
+        opened = crate::net::hold(&mut sockets, opening) => opened?.map_err(|panic| ServerError::Failed(panic.to_string()))??,
         () = signals.stop() => return Ok(()),
     };
     let Opened { log, reader, segments, requests } = opened;
@@ -269,7 +269,7 @@ fn secure(
 /// Serves the Kafka listeners from when the node knows its cluster until it stops, and lets the HTTP listeners serve.
 async fn serve_clients(
     config: Config,
-    (sockets, of_http): (Vec<TcpListener>, Arc<OnceLock<Api>>),
+    (mut sockets, of_http): (Vec<TcpListener>, Arc<OnceLock<Api>>),
     api: Api,
     security: Arc<security::Opened>,
     requests: Arc<tokio::sync::Semaphore>,
@@ -284,7 +284,7 @@ async fn serve_clients(
     let ready = async {
         tokio::select! { () = introduced => {}, () = stopped(stopping.clone()) => {} }
     };
-    crate::net::hold(&sockets, ready).await;
+    crate::net::hold(&mut sockets, ready).await?;
     // A new node knows the cluster's state only now.
     security.protections.check(&api.log).map_err(std::io::Error::other)?;
     spawn_boxed(security.protections.clone().record(api.log.clone(), config.data_dir.clone()));
@@ -362,10 +362,7 @@ async fn listen_for_clients(config: &Config) -> Result<Vec<TcpListener>, ServerE
 
 async fn listen(what: &'static str, address: &Address) -> Result<TcpListener, ServerError> {
     let failed = |source| ServerError::Listen { what, address: address.to_string(), source };
-    let listener = TcpListener::bind((address.host.as_str(), address.port)).await.map_err(failed)?;
-    // tokio listens with a backlog of 128. A second call raises it, and the kernel caps it at `somaxconn`.
-    rustix::net::listen(&listener, i32::MAX).map_err(|error| failed(error.into()))?;
-    Ok(listener)
+    crate::net::listen((address.host.as_str(), address.port)).await.map_err(failed)
 }
 
 /// Returns the advertised address of each listener, with port 0 replaced by the port that was bound.

@@ -2,14 +2,14 @@
 //!
 //! `compat-tests/closes` shows what real clients do after each.
 
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages as m;
 
 use super::client::{Client, NO_PID, batch, hello};
 use super::harness::http::{page_of, series};
-use super::harness::{Cluster, until};
+use super::harness::{Cluster, katomic, until};
 use super::producing;
 use super::requests::text;
 
@@ -60,22 +60,62 @@ fn a_close_is_counted_once_and_logged_with_its_reason() {
 }
 
 #[test]
-fn find_coordinator_is_always_answered_for_a_client_without_a_name() {
+fn a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes() {
     for settings in [&[][..], &[ACLS, OPEN_WITHOUT_ACLS]] {
         let Some(mut cluster) = Cluster::start(settings) else { return };
+        let topic = cluster.topic_by(1);
         let left = left_alone(&mut cluster);
-        let request = m::FindCoordinatorRequest::default().with_key(text("g"));
-        assert!(cluster.connect(left).unwrap().introduced("sarama").ask(&request, 2).is_none());
-
-        let mut client = cluster.connect(left).unwrap();
-        let mut ask = || client.ask(&request, 2).map(|it| (it.error_code, it.node_id.0)).expect("an answer");
-        assert_eq!(ask(), (E::CoordinatorNotAvailable.code(), -1));
-        // KafkaJS would give up after ten seconds of that error on each node.
-        until("the node names itself", || {
-            std::thread::sleep(Duration::from_millis(300));
-            ask() == (0, left as i32)
-        });
+        let others = BTreeSet::from_iter((1..=3).filter(|node| *node != left as i32));
+        let connect = || cluster.connect(left).unwrap();
+        if !settings.is_empty() {
+            until("its ACLs may be outdated", || connect().ask(&hello("kgo"), 3).unwrap().error_code != 0);
+        }
+        let find = m::FindCoordinatorRequest::default().with_key(text("g"));
+        for mut client in [connect(), connect().introduced("sarama")] {
+            let found = [(); 2].map(|()| client.ask(&find, 2).expect("an answer").node_id.0);
+            assert_eq!(BTreeSet::from(found), others, "either may be down");
+            let metadata = client.ask(&m::MetadataRequest::default().with_topics(None), 9).expect("an answer");
+            assert_eq!(BTreeSet::from_iter(metadata.brokers.iter().map(|it| it.node_id.0)), others);
+            let first = &metadata.topics.iter().find(|it| it.name.as_ref() == Some(&topic)).unwrap().partitions[0];
+            assert!(first.error_code == 0 && first.leader_epoch == -1 && others.contains(&first.leader_id.0));
+        }
+        assert!(connect().introduced("other").ask(&find, 2).is_none());
     }
+}
+
+#[test]
+fn a_referral_describes_no_topic_that_the_acls_hide() {
+    let Some(mut cluster) = Cluster::start(&[ACLS, OPEN_WITHOUT_ACLS]) else { return };
+    let (open, hidden) = (cluster.topic_by(1), cluster.topic_by(1));
+    let acl = m::create_acls_request::AclCreation::default()
+        .with_resource_type(2)
+        .with_resource_name(hidden.0.clone())
+        .with_resource_pattern_type(3)
+        .with_principal(text("User:other"))
+        .with_host(text("*"))
+        .with_operation(2)
+        .with_permission_type(3);
+    let request = m::CreateAclsRequest::default().with_creations(vec![acl]);
+    assert_eq!(cluster.connect(1).unwrap().ask(&request, 2).unwrap().results[0].error_code, 0);
+    let listed = |cluster: &Cluster, node| {
+        let metadata = cluster.connect(node).unwrap().ask(&m::MetadataRequest::default().with_topics(None), 9).unwrap();
+        [&open, &hidden].map(|topic| metadata.topics.iter().any(|it| it.name.as_ref() == Some(topic)))
+    };
+    until("every node has the ACL", || (1..=3).all(|node| listed(&cluster, node) == [true, false]));
+    let left = left_alone(&mut cluster);
+    assert_eq!(listed(&cluster, left), [true, false]);
+}
+
+#[test]
+fn a_removed_node_refuses_connections() {
+    let Some(cluster) = Cluster::start(&[]) else { return };
+    let leader = cluster.await_leader();
+    let removed = leader % 3 + 1;
+    let mut client = cluster.connect(removed).unwrap().introduced("kgo");
+    katomic(&format!("cluster remove {removed}")).admin(&cluster.node(leader).admin).until_ok();
+    until("it has stopped listening", || cluster.connect(removed).is_none());
+    assert!(client.ask(&m::HeartbeatRequest::default().with_group_id(m::GroupId(text("g"))), 4).is_none());
+    assert!(closes(&cluster, removed, "removed") >= 1.0);
 }
 
 #[test]

@@ -101,26 +101,21 @@ pub fn find_coordinator(call: Call<'_>) -> Result<Reply, Malformed> {
     if call.api.doubts_leader() {
         return Ok(Reply::later(async move {
             cluster.confirm_leader().await;
-            Ok(encode(&coordinators(&request, cluster.view().leader(), version), version))
+            Ok(encode(&coordinators(&request, &cluster.view(), version), version))
         }));
     }
-    Ok(Reply::now(&coordinators(&request, cluster.view().leader(), version), version))
+    Ok(Reply::now(&coordinators(&request, &cluster.view(), version), version))
 }
 
-/// Names `leader` as the coordinator of every key.
-pub(super) fn coordinators(
-    request: &FindCoordinatorRequest,
-    leader: Option<&Member>,
-    version: i16,
-) -> FindCoordinatorResponse {
+fn coordinators(request: &FindCoordinatorRequest, view: &View, version: i16) -> FindCoordinatorResponse {
     let key_type = if version == 0 { GROUP } else { request.key_type };
     if version >= 4 {
-        let one = |key: &StrBytes| coordinator(key.clone(), key_type, leader);
+        let one = |key: &StrBytes| coordinator(key.clone(), key_type, view);
         let mut seen = BTreeSet::new();
         let once = request.coordinator_keys.iter().filter(|key| seen.insert(key.as_str()));
         return FindCoordinatorResponse::default().with_coordinators(once.map(one).collect());
     }
-    let one = coordinator(request.key.clone(), key_type, leader);
+    let one = coordinator(request.key.clone(), key_type, view);
     let response = FindCoordinatorResponse::default()
         .with_error_code(one.error_code)
         .with_node_id(one.node_id)
@@ -129,7 +124,7 @@ pub(super) fn coordinators(
     if version >= 1 { response.with_error_message(one.error_message) } else { response }
 }
 
-fn coordinator(key: StrBytes, key_type: i8, leader: Option<&Member>) -> Coordinator {
+fn coordinator(key: StrBytes, key_type: i8, view: &View) -> Coordinator {
     let out = Coordinator::default().with_key(key);
     let refuse = |out: Coordinator, error: E, message: String| {
         out.with_error_code(told(error, ApiKey::FindCoordinator))
@@ -140,7 +135,7 @@ fn coordinator(key: StrBytes, key_type: i8, leader: Option<&Member>) -> Coordina
     if !matches!(key_type, GROUP | TRANSACTION) {
         return refuse(out, E::InvalidRequest, format!("Unsupported coordinator type {key_type}"));
     }
-    match leader {
+    match view.leader() {
         Some(member) => out
             .with_error_message(None)
             .with_node_id(id(member.node_id))
@@ -165,7 +160,7 @@ mod tests {
 
     fn find(request: &FindCoordinatorRequest, status: &LogStatus, version: i16) -> FindCoordinatorResponse {
         let view = sample::view(status);
-        let mut bytes = crate::api::whole(&encode(&coordinators(request, view.leader(), version), version));
+        let mut bytes = crate::api::whole(&encode(&coordinators(request, &view, version), version));
         Decodable::decode(&mut bytes, version).expect("own bytes are read")
     }
 

@@ -186,7 +186,8 @@ impl Api {
 
     /// Returns whether a response that names the leader must first wait for [`Cluster::confirm_leader`].
     pub(super) fn doubts_leader(&self) -> bool {
-        self.cluster.awaits_leader() || (self.names_leaders() && !self.is_session && self.cluster.follows_unconfirmed())
+        let is_unconfirmed = || self.names_leaders() && !self.is_session && self.cluster.follows_unconfirmed();
+        !self.cluster.refers && (self.cluster.awaits_leader() || is_unconfirmed())
     }
 
     /// Returns whether responses may name other nodes. A client behind a proxy cannot reach them.

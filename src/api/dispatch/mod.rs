@@ -56,8 +56,11 @@ impl Api {
         let Frame { row: index, version, correlation_id, .. } = frame;
         let row = &APIS[index];
         let answer = |header_version, reply| Ok(Called { row: index, correlation_id, header_version, reply });
-        if let Some(reply) = self.turn_away(caller, &frame) {
-            return answer(row.key.response_header_version(version), reply);
+        if let Some(referring) = self.referring(caller, row) {
+            return referring.route(caller, frame);
+        }
+        if let Some(closed) = self.turn_away(row) {
+            return answer(0, closed);
         }
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
             return Ok(called);

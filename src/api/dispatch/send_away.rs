@@ -3,24 +3,24 @@
 //! - **The node has no leader.** It has closed all connections ([`releases`](crate::log::fitness::releases)), and now
 //!   closes each new one before it would say "no leader".
 //! - **The node follows a leader,** and has kept [refusing](crate::api::connection::refusals) the connection.
+//!
+//! Some clients do not survive a close when they ask for the way. They get an answer that names only the other nodes.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{ApiKey, FindCoordinatorRequest};
-use kafka_protocol::protocol::Decodable;
+use kafka_protocol::messages::ApiKey;
 
-use crate::api::cluster::{self, api_versions};
+use crate::api::cluster::api_versions;
 use crate::api::errors::notes_wrong_node;
 use crate::api::reply::answered;
 use crate::api::table::row::When;
-use crate::api::{APIS, Api, Caller, Close, Frame, Malformed, Reply};
+use crate::api::{Api, ApiRow, Caller, Close, Malformed, Reply};
 use crate::config::log_throttle::LogThrottle;
 use crate::leader::request::habits::{
-    DIES_WITHOUT_A_COORDINATOR, KEEPS_COORDINATOR_AFTER_A_CLOSE, REPORTS_NO_LEADER, STAYS_WITH_A_CONNECTED_NODE,
+    GIVES_UP_AFTER_A_CLOSE, KEEPS_COORDINATOR_AFTER_A_CLOSE, REPORTS_NO_LEADER, STAYS_WITH_A_CONNECTED_NODE,
 };
-use crate::types::Term;
 
 /// Some clients connect again at once. This keeps each to a few connections a second.
 const CLOSED_AFTER: Duration = Duration::from_millis(200);
@@ -34,7 +34,7 @@ fn closed() -> Reply {
 
 impl Api {
     fn turns_clients_away(&self) -> bool {
-        self.log.lacks_leader() && !self.is_session
+        self.log.lacks_leader() && !self.is_session && !self.cluster.refers
     }
 
     /// Returns the reply that closes the connection, if the client asks a node without a leader for the way, or for
@@ -42,12 +42,7 @@ impl Api {
     ///
     /// Requests for a partition's leader or a coordinator get their usual refusal. franz-go forgets a coordinator only
     /// after that, and not after a closed connection.
-    pub(super) fn turn_away(&self, caller: &Caller, frame: &Frame) -> Option<Reply> {
-        let row = &APIS[frame.row];
-        if row.key == ApiKey::FindCoordinator && !self.is_session && caller.has(DIES_WITHOUT_A_COORDINATOR) {
-            let would_close = self.turns_clients_away() || row.close_instead(self, caller).is_some();
-            return would_close.then(|| self.without_coordinator(frame)).flatten();
-        }
+    pub(super) fn turn_away(&self, row: &ApiRow) -> Option<Reply> {
         let asks_any_node = || {
             matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator | ApiKey::DescribeCluster)
                 || matches!(row.needs_leader, When::Always)
@@ -56,16 +51,24 @@ impl Api {
         (self.turns_clients_away() && asks_any_node()).then(closed)
     }
 
-    /// Answers FindCoordinator with COORDINATOR_NOT_AVAILABLE, and after some seconds of that with this node. KafkaJS
-    /// retries the error for only ten seconds on each node, but starts again without end after a failed join.
-    fn without_coordinator(&self, frame: &Frame) -> Option<Reply> {
-        let request = FindCoordinatorRequest::decode(&mut frame.body()?, frame.version).ok()?;
-        let (key, any_term, now) = (ApiKey::FindCoordinator, Term(0), Instant::now());
-        self.refusals.note_refused(key, any_term, now);
-        let this_node = self.refusals.is_stuck(key, any_term, now).then(|| self.cluster.status().node_id);
-        let view = self.cluster.view();
-        let named = view.brokers.iter().find(|member| Some(member.node_id) == this_node);
-        Some(Reply::now(&cluster::coordinators(&request, named, frame.version), frame.version))
+    /// Returns the services for a request whose client is referred to the other nodes, in place of a close.
+    ///
+    /// The node's last ACLs decide which topics it describes. They are as old as its topics, so the client learns only
+    /// what it was allowed to know then. Before the node has caught up once, they could deny what is allowed.
+    pub(super) fn referring(&self, caller: &Caller, row: &ApiRow) -> Option<Self> {
+        let can_answer = match row.key {
+            ApiKey::FindCoordinator => true,
+            // A proxy's clients cannot reach the other nodes.
+            ApiKey::Metadata => !self.settings.proxy && (self.log.is_caught_up() || self.has_fixed_rights(caller)),
+            _ => false,
+        };
+        let is_own_client = !self.is_session && !self.cluster.refers && !self.link.is_relayed();
+        let would_close = || self.turns_clients_away() || row.close_instead(self, caller).is_some();
+        (can_answer && is_own_client && caller.has(GIVES_UP_AFTER_A_CLOSE) && would_close()).then(|| {
+            let mut api = self.clone();
+            api.cluster.refers = true;
+            api
+        })
     }
 
     /// Returns what a node without a leader replies to ApiVersions instead of `reply`, once it knows the software.

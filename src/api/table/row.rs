@@ -42,10 +42,12 @@ pub struct ApiRow {
 impl ApiRow {
     /// Serves a request, as far as its client is allowed to.
     pub(in crate::api) fn serve(&self, call: Call<'_>) -> Result<Reply, Malformed> {
-        if let Some(reason) = self.close_instead(call.api, call.caller) {
+        let refers = call.api.cluster.refers;
+        if let Some(reason) = self.close_instead(call.api, call.caller).filter(|_| !refers) {
             return Ok(Reply::close(reason));
         }
-        match call.access(self.key) {
+        // A referral names no coordinator, but only a node to ask.
+        match call.access(self.key).filter(|_| !(refers && self.key == ApiKey::FindCoordinator)) {
             None => (self.handler)(call),
             Some(access) => (self.rule)(call, self.handler, access),
         }

@@ -11,7 +11,7 @@
 //!   leader's epoch as outdated.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use kafka_protocol::error::ResponseError as E;
@@ -91,6 +91,8 @@ pub struct Cluster {
     listener: Arc<str>,
     /// When this connection last waited for the leader's heartbeat.
     confirmed_at: Arc<Mutex<Option<Instant>>>,
+    /// Whether its views [refer](View::refer) the client to the other nodes.
+    pub(super) refers: bool,
     /// A status that tests substitute for the log's.
     #[cfg(test)]
     pub(in crate::api) pretended: Option<LogStatus>,
@@ -105,6 +107,7 @@ impl Cluster {
             proxy,
             listener: Arc::from(""),
             confirmed_at: Arc::default(),
+            refers: false,
             #[cfg(test)]
             pretended: None,
         }
@@ -244,6 +247,9 @@ impl Cluster {
         let applied = self.log.read(|machine| machine.applied().map(|(_, term)| term).unwrap_or_default());
         let mut view = View::new(status, applied, &self.known_term, self.proxy);
         view.brokers = view.brokers.into_iter().map(|broker| broker.on_listener(&self.listener)).collect();
+        if self.refers {
+            view.refer(status.node_id);
+        }
         view
     }
 }
@@ -320,6 +326,20 @@ impl View {
             replicas,
             in_sync,
             offline: voters(Some(false)),
+        }
+    }
+
+    /// Leaves this node out, and names another as the leader, so that the client forgets this one and asks there. If
+    /// no leader is known, the other nodes take turns. A node that lists no other names itself.
+    fn refer(&mut self, me: u64) {
+        static TURN: AtomicUsize = AtomicUsize::new(0);
+        if self.brokers.iter().any(|broker| broker.node_id != me) {
+            self.brokers.retain(|broker| broker.node_id != me);
+        }
+        let next = || self.brokers.get(TURN.fetch_add(1, Ordering::Relaxed).checked_rem(self.brokers.len())?);
+        if let Some(named) = self.leader().or_else(next).map(|member| id(member.node_id)) {
+            // A guess has no epoch, so that no client prefers it to a later answer.
+            (self.leader, self.controller, self.leader_epoch) = (named, named, -1);
         }
     }
 

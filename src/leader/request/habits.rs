@@ -145,11 +145,12 @@ pub(crate) const REPORTS_NO_LEADER: Habit = Habit(&[Any(KatomicCommand)]);
 /// Test: `a_node_that_cannot_authorize_tells_franz_go_at_api_versions` in `compat-tests/rust/wire/closes.rs`
 pub(crate) const KEEPS_COORDINATOR_AFTER_A_CLOSE: Habit = Habit(&[Any(FranzGo)]);
 
-/// KafkaJS, which sends no name, ends its consumer for good once FindCoordinator has failed on every node
-/// (`findGroupCoordinatorMetadata`). So that request is always answered.
+/// It gives up if Metadata or FindCoordinator ends in a close: at its start, and KafkaJS's consumer at any time. KafkaJS
+/// also keeps asking a node that accepts connections. So it is referred to the other nodes instead. KafkaJS and
+/// aiokafka send no name.
 ///
-/// Test: `find_coordinator_is_always_answered_for_a_client_without_a_name` in `compat-tests/rust/wire/closes.rs`
-pub(crate) const DIES_WITHOUT_A_COORDINATOR: Habit = Habit(&[Any(Unnamed)]);
+/// Test: `a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes` in `compat-tests/rust/wire/closes.rs`
+pub(crate) const GIVES_UP_AFTER_A_CLOSE: Habit = Habit(&[Any(Unnamed), Any(Sarama)]);
 
 // Reads from followers.
 

@@ -37,6 +37,11 @@ impl Log {
         self.node.peers.is_removed()
     }
 
+    /// Returns a receiver of [`Self::is_removed`].
+    pub(crate) fn removed(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.node.peers.removed.subscribe()
+    }
+
     /// Returns at once if this node knows a membership, and otherwise waits until it has caught up. A node with an
     /// empty directory would advertise only itself, and clients would forget the other brokers.
     pub async fn introduced(&self) {

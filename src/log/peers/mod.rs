@@ -94,7 +94,7 @@ pub struct Peers {
     /// The index of a blocked purge. A follower whose stream is before it gets a checkpoint instead.
     purge_index: AtomicU64,
     /// This node has learned that it was removed from the cluster.
-    removed: AtomicBool,
+    pub(in crate::log) removed: tokio::sync::watch::Sender<bool>,
     /// The leader's last heartbeat.
     last_heard: Mutex<LastHeard>,
     /// The address overrides of members that have moved.
@@ -205,7 +205,7 @@ impl Peers {
             pulling: Mutex::default(),
             store_report: Mutex::default(),
             purge_index: AtomicU64::new(0),
-            removed: AtomicBool::new(false),
+            removed: Default::default(),
             last_heard: Mutex::default(),
             book: AddressOverrides::default(),
             detours: detours::Detours::default(),
@@ -297,7 +297,7 @@ impl Peers {
 
     /// Returns whether this node has learned that it was removed from the cluster.
     pub fn is_removed(&self) -> bool {
-        self.removed.load(Ordering::Relaxed)
+        *self.removed.borrow()
     }
 
     /// Records whether this node was removed, and logs a warning on its removal.
@@ -306,7 +306,7 @@ impl Peers {
             // Only a later heartbeat shows that this node is a member again.
             self.last_heard.lock().at = None;
         }
-        if self.removed.swap(removed, Ordering::Relaxed) != removed && removed {
+        if self.removed.send_if_modified(|was| std::mem::replace(was, removed) != removed) && removed {
             let node = self.identity.node_id;
             tracing::warn!(
                 node,
