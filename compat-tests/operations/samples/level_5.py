@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import urllib.request
+from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -150,7 +151,7 @@ def recover(nodes: Nodes) -> int:
     return int(term)
 
 
-def write(data: Path, is_killed: bool) -> int:
+def write(data: Path, is_killed: bool, add: Callable[[Path], None]) -> int:
     """Returns the term whose standby was recovered."""
     backup = BACKUP, f"katomic.store.url={data / 'store'}"
     with Nodes(data, *(backup if is_killed else ())) as nodes:
@@ -161,6 +162,7 @@ def write(data: Path, is_killed: bool) -> int:
         write_history()
         create_topic("busy", {})
         create_topic("kept", {})
+        add(data)
         lose(nodes)
         term = recover(nodes)
         lead_with_standby()
@@ -188,7 +190,8 @@ def standby_frames(frames: list[bytes], term: int) -> list[bytes]:
     return [frame for frame in of_term if frame[KIND] != STANDBY_CHANGES or frame[MESSAGES]]
 
 
-def main() -> None:
+def main(add: Callable[[Path], None] = lambda _data: None) -> None:
+    """`add` writes what a later release has added, into the running cluster of a data directory."""
     out = Path(sys.argv[2])
     out.mkdir(parents=True)
     relays = [Relay(node, []) for node in NODES]
@@ -197,7 +200,7 @@ def main() -> None:
             relay.frames.clear()
         with tempfile.TemporaryDirectory() as scratch:
             data = Path(scratch) / name
-            term = write(data, is_killed=name == "killed")
+            term = write(data, name == "killed", add)
             # It names the folder of the store on this machine.
             (data / "store.json").unlink(missing_ok=True)
             keep(data, out / name)

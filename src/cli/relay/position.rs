@@ -96,6 +96,17 @@ mod tests {
     }
 
     #[test]
+    fn the_positions_of_a_released_relay_are_read_and_written_unchanged() {
+        let released = include_str!("../../log/tests/samples/dec80cab/positions-killed.txt");
+        let positions = Vec::from_iter(released.lines().map(|line| Position::decode(line).unwrap()));
+        assert!(positions.iter().map(Position::encode).eq(released.lines()));
+        let [relayed, unused] = &positions[..] else { panic!("{positions:?}") };
+        assert!(relayed.anchor.time.is_some() && unused.anchor.time.is_none());
+        assert!(relayed.anchor.lsn > unused.anchor.lsn && relayed.database == unused.database);
+        assert_eq!((&*relayed.publication.schema, &*relayed.publication.name), ("public", "outbox"));
+    }
+
+    #[test]
     fn other_metadata_is_no_position() {
         for metadata in ["", "7", &STORED.replace(r#""version":1"#, r#""version":2"#)] {
             assert_eq!(Position::decode(metadata), None);

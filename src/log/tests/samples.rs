@@ -438,7 +438,11 @@ async fn frames_of_peer_protocol_3_are_decoded_and_encoded_to_the_same_bytes() {
 #[tokio::test]
 async fn frames_of_feature_levels_2_to_5_are_decoded_and_encoded_to_the_same_bytes() {
     let levels = [FeatureLevel::ATOMIC, FeatureLevel::QUEUES, FeatureLevel::AGEING, FeatureLevel::STANDBY];
-    for (release, level) in ["940c7345", "e1cf40b1", "e5176cce", "e95ad120"].into_iter().zip(levels) {
+    for (release, level) in ["940c7345", "e1cf40b1", "e5176cce", "e95ad120"]
+        .into_iter()
+        .zip(levels)
+        .chain([("dec80cab", FeatureLevel::STANDBY)])
+    {
         let Decoded { hellos, entries, capabilities, .. } = Decoded::of(release).await;
         assert!(capabilities.iter().all(|peer| peer.supported == level));
         for (hello, caller) in hellos.iter().zip(capabilities) {
