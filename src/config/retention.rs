@@ -19,6 +19,14 @@ pub(crate) const NAMES: [&str; 6] = [
     "offsets.retention.minutes",
 ];
 
+/// Returns whether a name, known or not, is about which data is kept.
+pub(crate) fn is_about_data(name: &str) -> bool {
+    const PARTS: &str = "retention cleanup compact tombstone delete segment log.cleaner log.roll timestamp.type \
+                         id.expiration atomic.receipt remote.log.storage remote.write storage.mode katomic.store \
+                         katomic.backup";
+    PARTS.split(' ').any(|part| name.contains(part))
+}
+
 /// Returns the one of [`NAMES`] that a setting stands for.
 pub(crate) fn name_of(setting: &str) -> Option<&'static str> {
     let setting =
@@ -46,8 +54,10 @@ impl Settings {
         self.others.given_retention.iter().map(|name| (*name, self.retention_value(name))).collect_tree()
     }
 
-    fn retention_value(&self, name: &str) -> String {
-        let given = if name == RETENTION_MS { Some(self.retention_ms().to_string()) } else { self.get(name) };
+    /// Returns the value that is in effect for a setting about keeping data.
+    pub(crate) fn retention_value(&self, name: &str) -> String {
+        let is_time = name_of(name) == Some(RETENTION_MS);
+        let given = if is_time { Some(self.retention_ms().to_string()) } else { self.get(name) };
         given.or_else(|| Some(broker_setting(name)?.default?.to_owned())).unwrap_or_default()
     }
 }

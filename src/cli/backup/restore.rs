@@ -81,7 +81,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<Output, String> {
     let tiered = target.clone().map_or(Tiered::Download, Tiered::CopyTo);
     let options = options(&backup, &args.moment, data_dir, args.node_id, tiered);
     let report = run(&disk, &runtime, &backup, &options)?;
-    crate::cli::serve::mark_order(&options.data_dir);
+    crate::cli::serve::mark_as_new(&options.data_dir);
     let target = target.filter(|_| report.copied_bytes > 0);
     let mut facts = facts(&backup, &report);
     facts["new_cluster_id"] = json!(report.cluster_id);

@@ -132,10 +132,9 @@ pub(super) fn stays_in(of_image: &Path, named: &Path) -> bool {
     has_data(of_image) && !has_moved && !is_same_dir(of_image, named)
 }
 
-/// Records that a directory's node runs with [`Order::Current`]. A failure is no error, so that a node with a full disk
-/// starts.
-pub(in crate::cli) fn mark_order(dir: &Path) {
-    let path = dir.join(ORDER_FILE);
+/// Creates an empty file in a data directory. A failure is no error, so that a node with a full disk starts.
+pub(super) fn mark(dir: &Path, name: &str) {
+    let path = dir.join(name);
     if !path.exists()
         && let Err(error) = std::fs::File::create(&path).and_then(|_| std::fs::File::open(dir)?.sync_all())
     {

@@ -14,6 +14,19 @@ use crate::types::trees::CollectTree;
 /// Where Bitnami's image looks for key files.
 const BITNAMI_CERTS: [&str; 2] = ["/opt/bitnami/kafka/config/certs", "/bitnami/kafka/config/certs"];
 
+/// Names that only clients have, although they begin like those of a broker.
+const OF_CLIENTS: &str = "sasl.user* sasl.pass* sasl.plain.* sasl.scram.* sasl.enable sasl.enabled ssl.enable \
+                          ssl.enabled ssl.ca ssl.ca.* ssl.cafile ssl.cert* ssl.check.* ssl.key ssl.key.file \
+                          ssl.keyfile ssl.key.location ssl.key.path ssl.key.pem ssl.password ssl.verify*";
+/// Names that both clients and brokers have.
+const OF_BOTH: &str = "sasl.* ssl.* compression.* connections.max.idle.ms request.timeout.ms fetch.max.bytes \
+                       metadata.* socket.connection.* metrics.* metric.reporters security.providers \
+                       config.providers*";
+/// Names of a broker's listeners and their security. Beside one of these, those of both are the broker's.
+const OF_LISTENERS: &str = "listeners advertised.listeners listener.name.* listener.security.protocol.map \
+                            security.inter.broker.protocol authorizer.class.name ssl.client.auth ssl.principal.* \
+                            sasl.enabled.mechanisms";
+
 type Set = BTreeMap<String, String>;
 
 fn choices(set: impl IntoIterator<Item = (String, String)>) -> Choices {
@@ -41,12 +54,27 @@ fn unfollowed_of_confluent(name: &str, value: &str) -> Option<String> {
     }
 }
 
+/// Returns the name that a variable stands for in Kafka's images.
+pub(super) fn name_of(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_"))?;
+    Some(name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+}
+
+/// Returns Kafka's variables without those of clients, which may share a shell or an `env_file` with the node.
+/// With `is_chosen`, the operator has said that the variables are the broker's.
+pub(super) fn of_broker(variables: &Variables, is_chosen: bool) -> Variables {
+    let is_among = |list, variable: &str| name_of(variable).is_some_and(|name| names::is_among(list, &name));
+    let is_certain = is_chosen || variables.keys().any(|variable| is_among(OF_LISTENERS, variable));
+    let is_clients = |it: &str| is_among(OF_CLIENTS, it) || (!is_certain && is_among(OF_BOTH, it));
+    let is_brokers = |it: &str| it.starts_with("KAFKA_CFG_") || (it.starts_with("KAFKA_") && !is_clients(it));
+    variables.iter().filter(|(it, _)| is_brokers(it)).map(|(it, value)| (it.clone(), value.clone())).collect_tree()
+}
+
 /// Returns the settings that the variables stand for.
 pub(super) fn settings(variables: &Variables, findings: &mut Findings) -> Choices {
     let (mut set, dir) = (Set::new(), secrets(variables, "/etc/kafka/secrets"));
     for (variable, value) in variables {
-        let Some(name) = variable.strip_prefix("KAFKA_CFG_").or(variable.strip_prefix("KAFKA_")) else { continue };
-        let name = name.to_ascii_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+        let Some(name) = name_of(variable) else { continue };
         if let Some(reason) = unfollowed_of_confluent(&name, value) {
             findings.warn(variable, &format!("it is not followed: {reason}"));
             continue;
@@ -62,7 +90,7 @@ pub(super) fn settings(variables: &Variables, findings: &mut Findings) -> Choice
             parts if is_known && (parts.is_some() || name == "listeners") => (name, value.clone()),
             // Most others are for the image's scripts, or for Java.
             _ => {
-                if !Settings::suggestion(&name).is_empty() {
+                if !is_known && Settings::meant_by(&name).is_some() {
                     findings.warn(variable, &Settings::unknown(&name).to_string());
                 }
                 continue;

@@ -3,6 +3,7 @@
 
 pub(super) mod check;
 mod fallbacks;
+mod following;
 mod kafka_images;
 mod sources;
 mod variables;
@@ -22,7 +23,6 @@ use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REG
 use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::trees::CollectTree;
-pub(super) use fallbacks::mark_order;
 use sources::Resolved;
 
 /// The flags of `katomic serve`.
@@ -254,6 +254,11 @@ impl ServeArgs {
     }
 }
 
+/// Has the node of a restored directory take its sources as a new node does.
+pub(super) fn mark_as_new(dir: &Path) {
+    [crate::config::ORDER_FILE, following::FILE].into_iter().for_each(|name| fallbacks::mark(dir, name));
+}
+
 /// Runs a node until it is stopped. `ignored` lists the Redpanda flags and settings that were dropped.
 pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
     let mut resolved = sources::resolve(args);
@@ -316,7 +321,7 @@ fn warn_of_unused(flags: &[String], resolved: &Resolved) {
         let properties = resolved.bootstrap.kept.join(", ");
         tracing::warn!(properties, "these values of an earlier .bootstrap.yaml stay; --set overrides them");
     }
-    let names = variables::all().into_keys().filter(|name| !(resolved.follows_variables && name.starts_with("KAFKA_")));
+    let names = variables::all().into_keys().filter(|name| !resolved.following.covers(name));
     let names = names.filter(|name| !resolved.args.is_start || fallbacks::OF_RPK.iter().all(|(_, it)| it != name));
     for (variable, instead) in variables::unread(names) {
         tracing::warn!(variable, instead, "this environment variable is not read");

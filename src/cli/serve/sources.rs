@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::fallbacks::{self, Order};
-use super::variables::{self, CHOICE, Variables};
-use super::{ServeArgs, check, kafka_images, rejoined, settings};
+use super::following::Following;
+use super::variables::{self, Variables};
+use super::{ServeArgs, check, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file};
 use crate::cli::redpanda::properties::{Findings, Properties, text};
@@ -14,7 +15,7 @@ use crate::config::address::Address;
 use crate::config::cluster::StartProperties;
 use crate::config::security::http::SERVICES;
 use crate::config::security::{Security, dropped_listeners};
-use crate::config::{Choices, Config, ConfigError, Mode, SettingValue, boolean, file, kafka_file};
+use crate::config::{Choices, Config, ConfigError, Mode, ORDER_FILE, SettingValue, boolean, file, kafka_file};
 use crate::server::protections::Sources;
 use crate::server::upkeep;
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
@@ -36,15 +37,14 @@ type Layers = Vec<(String, Choices)>;
 pub(super) struct Resolved {
     /// The flags, with the variables that stand for them.
     pub args: ServeArgs,
-    order: Order,
+    pub order: Order,
     pub config: Config,
     pub findings: Findings,
     pub layers: Layers,
     pub bootstrap: Bootstrap,
     pub sources: Sources,
-    /// The variables of Kafka's images are among the sources.
-    pub follows_variables: bool,
-    has_new_defaults: bool,
+    pub following: Following,
+    pub has_new_defaults: bool,
 }
 
 /// Resolves the configuration.
@@ -101,7 +101,7 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
     let has_yaml = !files.of_node.0.is_empty() || !bootstrap.properties.0.is_empty();
     let sources =
         Sources { has_files: has_yaml || files.own.is_some(), properties: properties.0.keys().cloned().collect_tree() };
-    let (config, follows_variables, has_new_defaults) = (config_of(&layers, order), false, false);
+    let (config, following, has_new_defaults) = (config_of(&layers, order), Following::default(), false);
     let mut resolved = Resolved {
         args: args.clone(),
         order,
@@ -110,7 +110,7 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
         layers,
         bootstrap,
         sources,
-        follows_variables,
+        following,
         has_new_defaults,
     };
     resolved.add_variables(args, &variables);
@@ -128,7 +128,7 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
         resolved.add_new_defaults(has_yaml && typed_mode == Some(Mode::DevContainer));
     }
     let (config, problems) = examine(&resolved.layers, order);
-    resolved.findings.problems.extend(problems);
+    resolved.findings.problems.extend(problems.into_iter().map(|it| resolved.following.explained(it)));
     resolved.config.is_redpanda_start = args.is_start;
     resolved.config.settings.others.at_start = StartProperties(properties.0.into());
     resolved.config.overridden = examine(&resolved.layers[1..], order).0.overridden;
@@ -141,7 +141,7 @@ pub(super) fn choices(layers: &[(String, Choices)]) -> Vec<Choices> {
     layers.iter().map(|(_, choices)| choices.clone()).collect()
 }
 
-fn examine(layers: &[(String, Choices)], order: Order) -> (Config, Vec<ConfigError>) {
+pub(super) fn examine(layers: &[(String, Choices)], order: Order) -> (Config, Vec<ConfigError>) {
     let (mut sources, mut problems) = (choices(layers), Vec::new());
     if order != Order::Current {
         sources = sources.chunks(1).flat_map(|alone| kafka_file::translated(alone, &mut problems)).collect();
@@ -157,7 +157,7 @@ fn config_of(layers: &Layers, order: Order) -> Config {
     Config { data_dir: kept.unwrap_or(config.data_dir), ..config }
 }
 
-fn setting(name: &str, value: &str) -> Choices {
+pub(super) fn setting(name: &str, value: &str) -> Choices {
     Choices { set: [(name.to_owned(), SettingValue::Text(value.to_owned()))].into(), ..Choices::default() }
 }
 
@@ -277,7 +277,7 @@ fn take_equal(from: &mut Choices, other: &Choices) -> Choices {
 
 impl Resolved {
     /// Adds a source that overrides only the image's defaults.
-    fn add(&mut self, name: &str, choices: Choices) {
+    pub fn add(&mut self, name: &str, choices: Choices) {
         self.layers.insert(1, (name.to_owned(), choices));
         self.config = config_of(&self.layers, self.order);
     }
@@ -317,51 +317,9 @@ impl Resolved {
         self.findings.warn("data_dir", &reason);
     }
 
-    fn is_new(&self) -> bool {
+    pub fn is_new(&self) -> bool {
         let has = |name| self.config.data_dir.join(name).exists();
         has(DEFAULTS_FILE) || !has("node.json")
-    }
-
-    /// Follows the variables of Kafka's images if they ask for a protection that nothing else gives. A node that has
-    /// run without them does not: they could move its directory, or shorten its retention.
-    fn add_variables(&mut self, args: &ServeArgs, variables: &Variables) {
-        let is_chosen = match variables.get(CHOICE).map(|choice| choice.to_ascii_lowercase()).as_deref() {
-            Some("ignore") => return,
-            Some("follow") => true,
-            None => false,
-            Some(other) => return self.findings.problems.push(ConfigError::bad(CHOICE, other, "follow or ignore")),
-        };
-        // A file may have the protocols of the listeners that a variable names.
-        let mut lists = ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS"].into_iter().filter_map(|name| variables.get(name));
-        let is_needed = variables::unmet(variables, &self.config).iter().any(|name| name.starts_with("KAFKA_"))
-            || lists.any(|list| !dropped_listeners(list, &self.config).is_empty());
-        if is_chosen || (is_needed && self.is_new()) {
-            let choices = kafka_images::settings(variables, &mut self.findings);
-            // The image of Katomic 0.2 gave its defaults in this way.
-            if let Some((_, flags)) = self.layers.last_mut().filter(|_| choices.set.contains_key("listeners")) {
-                flags.kafka_addr.take_if(|it| it == "0.0.0.0:9092" && args.is_by_variable("kafka_addr"));
-                flags.rpc_addr.take_if(|it| it == "0.0.0.0:33145" && args.is_by_variable("rpc_addr"));
-            }
-            self.add("KAFKA_…", choices);
-            (self.follows_variables, self.has_new_defaults, self.sources.has_files) = (true, !is_chosen, true);
-        }
-        let has_sasl = Security::examine(&self.config).0.listeners.iter().any(|listener| listener.sasl.is_some());
-        if let Some(path) = kafka_images::jaas_file(variables).filter(|_| has_sasl) {
-            if self.follows_variables || self.is_new() {
-                let choices = self.findings.note(kafka_images::read_jaas(&path)).unwrap_or_default();
-                self.add(&path.display().to_string(), choices);
-                self.has_new_defaults |= !is_chosen;
-            } else {
-                self.findings.warn("KAFKA_OPTS", &format!("this node reads its JAAS file only with {CHOICE}=follow"));
-            }
-        }
-        for name in variables::unmet(variables, &self.config) {
-            let follow = if name.starts_with("KAFKA_") && !self.follows_variables { "follow or " } else { "" };
-            let expected = format!(
-                "matched by the node's settings, which lack this protection; give it with --set, or set {CHOICE} to {follow}ignore"
-            );
-            self.findings.problems.push(ConfigError::bad(&name, "…", &expected));
-        }
     }
 
     /// Opens the usual HTTP ports of a development node without security, unless its `redpanda.yaml` lacks their
@@ -416,8 +374,9 @@ impl Resolved {
             upkeep::save(&data_dir.join(DEFAULTS_FILE), &BTreeMap::from([("defaults", 2)]))?;
         }
         if self.order == Order::Current {
-            fallbacks::mark_order(data_dir);
+            fallbacks::mark(data_dir, ORDER_FILE);
         }
+        self.following.save(data_dir)?;
         self.bootstrap.save(data_dir)
     }
 }

@@ -7,11 +7,12 @@ use clap::CommandFactory;
 use super::fallbacks::{OF_IMAGE, OF_RPK, variable_of};
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::settings::Settings;
-use crate::config::{Config, boolean};
+use crate::config::{Config, boolean, retention};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
+use crate::types::settings::topic_setting;
 use crate::types::trees::CollectTree;
 
-/// Says whether to `follow` the variables of Kafka's images, or to `ignore` all that ask for a protection.
+/// Says whether to `follow` the variables of Kafka's images, or to `ignore` all that are not Katomic's own.
 pub(super) const CHOICE: &str = "KATOMIC_KAFKA_VARIABLES";
 /// Variables without a flag.
 const WITHOUT_FLAG: [&str; 3] = ["KATOMIC_LOG_FORMAT", "RP_BOOTSTRAP_USER", CHOICE];
@@ -20,11 +21,65 @@ const PREFIXES: [&str; 5] = ["KATOMIC_", "KAFKA_CFG_", "KAFKA_", "REDPANDA_", "R
 /// Values by name. None is empty.
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// Returns the variables of this process.
+/// The setting for the data directory.
+pub(super) const DATA_DIR: &str = "log.dirs";
+
+/// Returns the variables of this process, without those that Kubernetes sets for a Service.
 pub(super) fn all() -> Variables {
     let all = std::env::vars_os()
         .filter_map(|(name, it)| Some((name.into_string().ok()?, it.to_string_lossy().trim().to_owned())));
-    all.filter(|(_, value)| !value.is_empty()).collect_tree()
+    all.filter(|(name, value): &(String, String)| !value.is_empty() && !is_of_service(name, value)).collect_tree()
+}
+
+/// A Service may have any name: one called `kafka-ssl` gives `KAFKA_SSL_PORT` and `KAFKA_SSL_SERVICE_HOST`.
+fn is_of_service(name: &str, value: &str) -> bool {
+    let after_port = name.split("_PORT_").skip(1);
+    name.ends_with("_SERVICE_HOST")
+        || (name.contains("_SERVICE_PORT") && value.parse::<u16>().is_ok())
+        || (name.ends_with("_PORT") && value.contains("://"))
+        || after_port.filter_map(|rest| rest.split_once('_')).any(|(port, _)| port.parse::<u16>().is_ok())
+}
+
+/// Returns the setting about keeping data that a variable names, unless a command reads that variable.
+///
+/// A mistyped name is returned as it is. Applications have variables such as `KAFKA_DELETED_USERS_TOPIC`, so an unknown
+/// name counts only if it resembles a setting.
+pub(super) fn about_data(variable: &str) -> Option<String> {
+    const RESEMBLING: &str = "log.retention* retention.* log.cleanup* cleanup.policy* log.cleaner.* log.segment.*";
+    let rest = PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix))?.to_ascii_lowercase();
+    let dotted = rest.replace('_', ".");
+    let is_dir = |name: &str| names::meaning(BROKER_NAMES, name) == Some(Meaning::Flag("--data-dir"));
+    let matters = |name: &str| is_dir(name) || retention::is_about_data(&names::renamed(BROKER_NAMES, name, "").0);
+    // `dlq.retention.hours` is near `log.retention.hours`, but no mistyping of it.
+    let is_mistyped = |name: &str| {
+        let is_meant = |meant: &str| meant.get(..1) == name.get(..1) || topic_setting(name).is_some();
+        Settings::meant_by(name).is_some_and(|meant| matters(meant) && is_meant(meant))
+    };
+    let spellings = [format!("katomic.{dotted}"), dotted.clone(), rest];
+    let name: &str = match spellings
+        .iter()
+        .find(|it| Settings::is_known(it) || names::meaning(BROKER_NAMES, it).is_some())
+    {
+        Some(name) if is_dir(name) => DATA_DIR,
+        Some(name) => Some(name).filter(|name| matters(name))?,
+        None if names::is_among("data.dir data.dirs", &dotted) => DATA_DIR,
+        None if names::is_among(RESEMBLING, &dotted) || (variable.starts_with("KAFKA_CFG_") && matters(&dotted)) => {
+            &dotted
+        }
+        None => spellings[..2].iter().find(|name| is_mistyped(name))?,
+    };
+    (!is_read_by(&crate::cli::Cli::command(), variable)).then(|| name.to_owned())
+}
+
+fn is_read_by(command: &clap::Command, variable: &str) -> bool {
+    command.get_arguments().any(|flag| flag.get_env().is_some_and(|name| name == variable))
+        || command.get_subcommands().any(|below| is_read_by(below, variable))
+}
+
+/// Returns whether a variable is a mistyping of `KATOMIC_DATA_DIR`.
+pub(super) fn is_mistyped_dir(variable: &str) -> bool {
+    let own = variable.strip_prefix("KATOMIC_").filter(|name| *name != "DATA_DIR");
+    own.is_some_and(|name| names::nearest(name, ["DATA_DIR"]).is_some())
 }
 
 /// Returns the variables that ask for a protection which a configuration lacks.

@@ -124,15 +124,18 @@ impl Settings {
 
     /// Returns what to add to that error: the name that was probably meant, if there is one.
     pub(crate) fn suggestion(name: &str) -> String {
+        Self::meant_by(name).map_or_else(String::new, |near| format!("; did you mean {near}?"))
+    }
+
+    /// Returns the setting that a topic's setting or a mistyped name probably stands for.
+    pub(crate) fn meant_by(name: &str) -> Option<&'static str> {
         let of_topic = topic_setting(name).and_then(|setting| match setting.name {
             "retention.ms" => Some("log.retention.ms"),
             "segment.ms" => Some("log.roll.ms"),
             _ => setting.broker_name,
         });
         let known = Self::names().chain(Given::names()).chain(names::all(BROKER_NAMES));
-        of_topic
-            .or_else(|| names::nearest(name, known))
-            .map_or_else(String::new, |near| format!("; did you mean {near}?"))
+        of_topic.or_else(|| names::nearest(name, known))
     }
 
     /// Returns this node's defaults for the topic settings in [`inherited`], by the names of the topic settings. A

@@ -12,51 +12,51 @@ const SASL: &str = "listeners=SASL_PLAINTEXT://:9092\n";
 /// The variables of the image of Katomic 0.2, without its data directory.
 const EARLIER_IMAGE: &str = "KATOMIC_MODE=dev-container KATOMIC_KAFKA_ADDR=0.0.0.0:9092 \
                              KATOMIC_RPC_ADDR=0.0.0.0:33145 KATOMIC_ADMIN_ADDR=0.0.0.0:9644";
-const IMAGE: &str = "KATOMIC_DEFAULT_MODE=dev-container KATOMIC_DEFAULT_KAFKA_ADDR=0.0.0.0:9092 \
+pub(super) const IMAGE: &str = "KATOMIC_DEFAULT_MODE=dev-container KATOMIC_DEFAULT_KAFKA_ADDR=0.0.0.0:9092 \
                      KATOMIC_DEFAULT_RPC_ADDR=0.0.0.0:33145 KATOMIC_DEFAULT_ADMIN_ADDR=0.0.0.0:9644 \
                      KATOMIC_DEFAULT_DATA_DIR=volume";
 
 /// A working directory and its variables.
-struct Container {
+pub(super) struct Container {
     dir: tempfile::TempDir,
     variables: BTreeMap<String, String>,
 }
 
 /// The output of `config check`, and its log.
-struct Report(Value, String);
+pub(super) struct Report(pub Value, pub String);
 
 impl Report {
     #[track_caller]
-    fn value(&self, name: &str) -> &str {
+    pub(super) fn value(&self, name: &str) -> &str {
         let row = self.0["settings"].as_array().unwrap().iter().find(|row| row["name"] == name);
         row.and_then(|row| row["value"].as_str()).expect(&self.1)
     }
 
-    fn needs_login(&self) -> bool {
+    pub(super) fn needs_login(&self) -> bool {
         self.0["ports"][0]["login"].as_str().expect(&self.1) != "none"
     }
 
-    fn refuses(&self, reason: &str) -> bool {
+    pub(super) fn refuses(&self, reason: &str) -> bool {
         self.0["problems"].to_string().contains(reason)
     }
 }
 
 impl Container {
-    fn of(variables: &str) -> Self {
+    pub(super) fn of(variables: &str) -> Self {
         Self { dir: tempfile::tempdir().unwrap(), variables: BTreeMap::new() }.with(variables)
     }
 
-    fn with(mut self, variables: &str) -> Self {
+    pub(super) fn with(mut self, variables: &str) -> Self {
         let pairs = variables.split_whitespace().map(|pair| pair.split_once('=').unwrap());
         self.variables.extend(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())));
         self
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(super) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    fn mount(self, name: &str, text: &str) -> Self {
+    pub(super) fn mount(self, name: &str, text: &str) -> Self {
         std::fs::write(self.path(name), text).unwrap();
         self.with(&format!("KATOMIC_CONFIG={name}"))
     }
@@ -70,11 +70,11 @@ impl Container {
         self
     }
 
-    fn command(&self, words: &str) -> Katomic {
+    pub(super) fn command(&self, words: &str) -> Katomic {
         katomic(words).current_dir(&self.dir).envs(&self.variables)
     }
 
-    fn check(&self, words: &str) -> Report {
+    pub(super) fn check(&self, words: &str) -> Report {
         let output = self.command(&format!("config check --json {words}")).run();
         Report(output.out.parse().unwrap(), output.err)
     }
@@ -86,7 +86,7 @@ impl Container {
         machine
     }
 
-    fn run_once(&self) {
+    pub(super) fn run_once(&self) {
         self.run("serve", &["--data-dir"]);
     }
 }

@@ -7,6 +7,7 @@ mod cluster_wide;
 mod images;
 mod start;
 mod topics;
+mod variables;
 
 use kafka_protocol::messages as m;
 

@@ -122,7 +122,7 @@ fn empty_environment_variables_count_as_unset_and_misnamed_ones_are_reported() {
     for name in ["NODE_ID", "MODE", "CONFIG", "SEEDS", "RACK", "SET", "ADVERTISE_KAFKA_ADDR", "ADVERTISE_RPC_ADDR"] {
         node = node.env(&format!("KATOMIC_{name}"), "");
     }
-    let node = node.env("KATOMIC_DATADIR", "elsewhere").env("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
+    let node = node.env("KATOMIC_DATADIR", "elsewhere").env("KATOMIC_ADVERTISED_LISTENERS", "PLAINTEXT://kafka:9092");
     let Some(broker) = node.start_own() else { return };
     let log = broker.log();
     assert!(log.contains("KATOMIC_DATA_DIR") && log.contains("KATOMIC_ADVERTISE_KAFKA_ADDR"), "{log}");

@@ -13,12 +13,10 @@ use serde_json::{Map, Value};
 use super::properties::{Findings, Properties, as_setting, items, text};
 use crate::config::security::http::SERVICES;
 use crate::config::settings::Settings;
-use crate::config::{Choices, ConfigError, SettingValue, boolean};
+use crate::config::{Choices, ConfigError, SettingValue, boolean, retention};
 use crate::types::settings::names::{self, BROKER_NAMES, Meaning};
 use crate::types::trees::CollectTree;
 
-/// Parts of names that decide which data is kept.
-const ABOUT_DATA: [&str; 6] = ["retention", "cleanup", "compact", "tombstone", "delete", "segment"];
 /// Parts of names that decide who gets in.
 const ABOUT_ACCESS: [&str; 6] = ["sasl", "tls", "ssl", "auth", "super", "_acl"];
 
@@ -35,8 +33,7 @@ fn endpoint_address(endpoint: &Value) -> Option<String> {
 /// Returns whether an unknown property stops the start, because it or the name that was probably meant matters.
 fn is_critical(name: &str, value: &Value) -> bool {
     [name].into_iter().chain(names::nearest(name, names::all(BROKER_NAMES))).any(|name| {
-        let has = |words: &[&str]| words.iter().any(|word| name.contains(word));
-        has(&ABOUT_DATA) || (has(&ABOUT_ACCESS) && !is_off(value))
+        retention::is_about_data(name) || (ABOUT_ACCESS.iter().any(|word| name.contains(word)) && !is_off(value))
     })
 }
 

@@ -65,8 +65,12 @@ pub(crate) fn is_null(value: &str) -> bool {
 
 /// Returns the meaning of a normalized name.
 pub(crate) fn meaning(table: &[Row], name: &str) -> Option<Meaning> {
-    let matches = |known: &str| known.strip_suffix('*').map_or(known == name, |prefix| name.starts_with(prefix));
-    table.iter().find(|(names, _)| names.split_whitespace().any(matches)).map(|(_, meaning)| *meaning)
+    table.iter().find(|(names, _)| is_among(names, name)).map(|(_, meaning)| *meaning)
+}
+
+/// Returns whether a list of names and prefixes, as in a [`Row`], has a name.
+pub(crate) fn is_among(names: &str, name: &str) -> bool {
+    names.split_whitespace().any(|known| known.strip_suffix('*').map_or(known == name, |it| name.starts_with(it)))
 }
 
 /// Returns a setting under Katomic's name, if `name` is an alias, and otherwise under its normalized name.
