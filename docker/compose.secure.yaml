@@ -23,7 +23,6 @@ x-node: &node
     - --set=ssl.keystore.location=/etc/katomic/tls/node.pem
     - --set=ssl.truststore.location=/etc/katomic/tls/ca.pem
     - --set=authorizer.class.name=StandardAuthorizer
-    - --set=katomic.registry.authorization=true
     - --set=super.users=User:admin
     - --set=katomic.admin.require.auth=true
     - --set=katomic.rpc.tls=require

@@ -39,7 +39,7 @@ tls:
   enabled: false
   # With tls.crt, tls.key and ca.crt.
   existingSecret: ""
-  # Clients of Kafka, the registry and the proxy need a certificate from ca.crt. This does not close the admin port.
+  # Clients of every port need a certificate from ca.crt, except for metrics and probes.
   requireClientCertificate: false
   # TLS between nodes. A running cluster gets there in three upgrades: accept, use, require.
   peers: require

@@ -2,7 +2,7 @@
 //! certificate.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
@@ -35,13 +35,15 @@ const ROOM_POLL: Duration = Duration::from_millis(1);
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub address: SocketAddr,
+    /// The address that it has connected to.
+    pub local: Option<IpAddr>,
     /// That of its certificate.
     pub principal: Option<String>,
 }
 
 impl Connected<IncomingStream<'_, Bounded>> for Peer {
     fn connect_info(stream: IncomingStream<'_, Bounded>) -> Self {
-        Self { address: *stream.remote_addr(), principal: None }
+        Self { address: *stream.remote_addr(), local: stream.io().local_ip(), principal: None }
     }
 }
 
@@ -63,6 +65,10 @@ pub(super) struct Stream {
 }
 
 impl Stream {
+    fn local_ip(&self) -> Option<IpAddr> {
+        self.socket.local_addr().ok().map(|address| address.ip())
+    }
+
     /// Polls a read or a write that returns its number of bytes. Progress keeps the connection for `kept_for`.
     fn poll_io(
         &mut self,
@@ -198,11 +204,11 @@ impl axum::serve::Listener for TlsListener {
                 (socket, peer) = axum::serve::Listener::accept(&mut self.listener),
                     if self.handshakes.len() < HANDSHAKES_MAX =>
                 {
-                    let tls = self.tls.clone();
+                    let (tls, local) = (self.tls.clone(), socket.local_ip());
                     self.handshakes.spawn(async move {
                         let accepted = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(socket)).await.ok()?;
                         let (stream, principal) = accepted.inspect_err(|error| tls.report(&peer, error)).ok()?;
-                        Some((stream, Peer { address: peer, principal }))
+                        Some((stream, Peer { address: peer, local, principal }))
                     });
                 }
             }
@@ -210,6 +216,6 @@ impl axum::serve::Listener for TlsListener {
     }
 
     fn local_addr(&self) -> io::Result<Self::Addr> {
-        Ok(Peer { address: self.listener.listener.local_addr()?, principal: None })
+        Ok(Peer { address: self.listener.listener.local_addr()?, local: None, principal: None })
     }
 }

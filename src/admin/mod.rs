@@ -50,7 +50,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 #[cfg(test)]
 use axum::http::{HeaderName, HeaderValue};
-use axum::middleware::Next;
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post, put};
 use axum::serve::ListenerExt;
@@ -128,7 +128,7 @@ pub(crate) async fn serve_secured(
         .route("/v1/cluster_view", get(health::cluster_view))
         .route("/v1/groups/retention", get(groups::retention))
         .route("/v1/cluster/status", get(cluster::status))
-        .route("/v1/cluster/nodes", post(cluster::add))
+        .route("/v1/cluster/nodes", post(cluster::add).layer(from_fn(auth::require_peer_port)))
         .route("/v1/cluster/nodes/{id}", delete(cluster::remove))
         .route("/v1/cluster/transfer_leadership", post(cluster::transfer))
         .route("/v1/brokers/{id}/decommission", get(cluster::removal).post(cluster::remove).put(cluster::remove))
@@ -150,13 +150,13 @@ pub(crate) async fn serve_secured(
         .layer(axum::extract::DefaultBodyLimit::max(limits::BODY_BYTES_MAX))
         .layer(axum::middleware::from_fn_with_state((state.clone(), Arc::new(security.clone())), auth::require_login))
         .layer(axum::middleware::from_fn_with_state(state.reload.is_redpanda_start(), deploy::hide_page))
-        .layer(axum::middleware::from_fn(programs_only))
-        .layer(axum::middleware::from_fn(limits::refuse_large))
+        .layer(from_fn(programs_only))
+        .layer(from_fn(limits::refuse_large))
         .with_state(state);
     // A router's own layers run after it has chosen the route. This way, routes and logins see the same path.
     let router = Router::new()
         .fallback_service(router)
-        .layer(axum::middleware::from_fn(drop_trailing_slash))
+        .layer(from_fn(drop_trailing_slash))
         .into_make_service_with_connect_info::<listener::Peer>();
     match security.tls {
         // axum provides the client's address for any listener that is wrapped by `tap_io`.

@@ -189,6 +189,21 @@ pub struct Choices {
     /// Any setting by name.
     #[serde(default)]
     pub set: std::collections::BTreeMap<String, SettingValue>,
+    /// Whose conventions it follows.
+    #[serde(skip)]
+    pub origin: Origin,
+}
+
+/// Who has written a source. Some defaults of the ports depend on it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Origin {
+    /// The operator, for Katomic or Kafka.
+    #[default]
+    Operator,
+    /// It has the defaults of the image.
+    Image,
+    /// It is Redpanda's node file, which may be empty beside Redpanda's command line.
+    Redpanda,
 }
 
 /// A setting's value as TOML may write it.
@@ -231,12 +246,16 @@ pub struct Config {
     pub is_node_id_given: bool,
     /// Whether the process was started with one of Redpanda's command lines. It then logs Redpanda's readiness lines.
     pub is_redpanda_start: bool,
+    /// Whether it has Redpanda's files or command line, whose jobs and clients expect Redpanda's defaults.
+    pub is_redpanda_setup: bool,
     /// The Kafka listeners. There is at least one.
     pub listeners: Vec<Listener>,
     /// Where other nodes connect.
     pub rpc_addr: Address,
     /// Whether the node listens on `rpc_addr`. It does not if neither seeds nor that address were given.
     pub listens_for_peers: bool,
+    /// Whether only the default of an image has given `rpc_addr`.
+    pub is_rpc_addr_default: bool,
     /// The address advertised to other nodes.
     pub advertise_rpc_addr: Address,
     /// Where operators and Prometheus connect.
@@ -327,6 +346,8 @@ impl Config {
             node_id,
             is_node_id_given: _,
             is_redpanda_start: _,
+            is_redpanda_setup: _,
+            is_rpc_addr_default: _,
             listeners,
             rpc_addr,
             listens_for_peers,

@@ -7,7 +7,7 @@ use super::address::Address;
 use super::listeners::Listener;
 use super::security::Security;
 use super::settings::Settings;
-use super::{Choices, Config, ConfigError, Mode, kafka_file, logging};
+use super::{Choices, Config, ConfigError, Mode, Origin, kafka_file, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::settings::whole_number;
 
@@ -18,6 +18,10 @@ const PROBLEMS_MAX: usize = 200;
 
 fn last<T: Clone>(sources: &[Choices], field: impl Fn(&Choices) -> &Option<T>) -> Option<T> {
     sources.iter().rev().find_map(|source| field(source).clone())
+}
+
+fn is_redpanda_setup(sources: &[Choices]) -> bool {
+    sources.iter().any(|source| source.origin == Origin::Redpanda)
 }
 
 impl Config {
@@ -44,6 +48,8 @@ impl Config {
             node_id: last(sources, |s| &s.node_id).unwrap_or(0),
             is_node_id_given: sources.iter().any(|source| source.node_id.is_some()),
             is_redpanda_start: false,
+            is_redpanda_setup: is_redpanda_setup(sources),
+            is_rpc_addr_default: false,
             listens_for_peers: sources.iter().any(|source| source.rpc_addr.is_some()) || !seeds.is_empty(),
             advertise_rpc_addr: address(
                 "advertise_rpc_addr",
@@ -63,6 +69,12 @@ impl Config {
             log: logging::checked(last(sources, |s| &s.log)).map_err(|it| problems.push(it)).unwrap_or_default(),
             settings,
             overridden: overridden(sources),
+        };
+        // Redpanda's image has its defaults in a file. No node can join one that advertises all interfaces.
+        config.is_rpc_addr_default = match sources.iter().rfind(|it| it.rpc_addr.is_some()).map(|it| it.origin) {
+            Some(Origin::Image) => true,
+            Some(Origin::Redpanda) => config.advertise_rpc_addr.is_unspecified(),
+            Some(Origin::Operator) | None => false,
         };
         config.check_identity(&mut problems);
         // Without listeners, every setting for them would seem misplaced.
@@ -95,6 +107,9 @@ impl Config {
 /// Applies the settings of all sources, in order, to the defaults.
 fn settings(mode: Mode, sources: &[Choices], problems: &mut Vec<ConfigError>) -> Settings {
     let mut settings = Settings::for_mode(mode);
+    if is_redpanda_setup(sources) {
+        settings.others.added.registry_authorization = Some(false);
+    }
     for source in sources {
         let mut seen = BTreeMap::new();
         for (key, value) in source.set.iter().flat_map(|(key, value)| value.pairs(key)) {

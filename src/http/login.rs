@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use hyper::header::{AUTHORIZATION, ORIGIN, WWW_AUTHENTICATE};
-use hyper::{HeaderMap, StatusCode};
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, HOST, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
+use hyper::http::request::Parts;
 
 use super::reply::Failure;
 use crate::api::Api;
 use crate::config::security::SaslSettings;
 use crate::config::security::http::HttpListener;
+use crate::config::security::ports::{Caller, Now, Port, Ports, Verdict};
 use crate::sasl::basic::{self, Passwords};
 use crate::sasl::counted::{Circumstances, Counted, PasswordPolicy, Purpose};
 use crate::sasl::oauth::{TokenError, Validator};
 use crate::sasl::{self, scram};
+use crate::tls::Tls;
 use crate::types::acl::{ANONYMOUS, SECOND_NAME, USER_PREFIX};
 
 const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so this listener takes one only with \
@@ -20,9 +23,9 @@ const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so this li
 
 /// The logins of one listener.
 pub(crate) struct Logins {
-    is_required: bool,
-    /// It needs none when logins are turned on for the cluster at run time.
-    is_exempt: bool,
+    ports: Ports,
+    port: Port,
+    tls: Option<Arc<Tls>>,
     is_implied: bool,
     sasl: SaslSettings,
     policy: PasswordPolicy,
@@ -32,12 +35,17 @@ pub(crate) struct Logins {
 
 impl Logins {
     /// Checks the files that the settings name.
-    pub fn new(listener: &HttpListener, policy: PasswordPolicy) -> Result<Self, String> {
+    pub fn new(
+        listener: &HttpListener,
+        (ports, tls): (Ports, Option<Arc<Tls>>),
+        policy: PasswordPolicy,
+    ) -> Result<Self, String> {
         let settings = &listener.security;
         let sasl = settings.sasl.clone().unwrap_or_default();
         Ok(Self {
-            is_required: settings.sasl.is_some(),
-            is_exempt: settings.is_exempt,
+            ports,
+            port: Port::Http { has_login: settings.sasl.is_some(), is_exempt: settings.is_exempt },
+            tls,
             is_implied: listener.is_login_implied,
             passwords: Passwords::default(),
             tokens: sasl.oauth.clone().map(Validator::new).transpose()?.map(Arc::new),
@@ -53,28 +61,35 @@ impl Logins {
         self.policy.counted(Purpose::Listener { own: &self.sasl, is_chosen: !self.is_implied }, now)
     }
 
+    fn verdict(&self, api: &Api, caller: Caller) -> Verdict {
+        self.ports.decide(self.port, caller, Now { are_logins_on: api.are_logins_on(), ..Now::default() })
+    }
+
     pub(super) fn are_needed(&self, api: &Api) -> bool {
-        self.is_required || (!self.is_exempt && api.are_logins_on())
+        self.verdict(api, Caller::default()) != Verdict::Open
     }
 
     /// Returns the principal. As on a Kafka port, a certificate names it only where no login is needed.
     pub(super) async fn principal(
         &self,
         api: &Api,
-        headers: &HeaderMap,
+        Parts { uri, headers, .. }: &Parts,
         (host, certificate): (&str, Option<&str>),
     ) -> Result<Arc<str>, Failure> {
-        if !self.are_needed(api) {
-            // By DNS rebinding, any web page could reach an open port as its own origin.
-            if certificate.is_none() && headers.contains_key(ORIGIN) {
-                return Err(Failure::new(
-                    StatusCode::FORBIDDEN,
-                    "FORBIDDEN",
-                    "a request from a web page needs a login",
-                ));
+        let hosts = headers.get_all(HOST).iter().map(HeaderValue::as_bytes).chain(uri.host().map(str::as_bytes));
+        let is_certified = |name: &str| self.tls.as_ref().is_some_and(|tls| tls.is_for(name));
+        let (has_certificate, has_foreign_host) =
+            (certificate.is_some(), self.ports.hosts.is_any_foreign(hosts, is_certified));
+        let forbidden = |why| Err(Failure::new(StatusCode::FORBIDDEN, "FORBIDDEN", why));
+        let why = match self.verdict(api, Caller { has_certificate, has_foreign_host, ..Caller::default() }) {
+            Verdict::Users(why) | Verdict::Superusers(why) => why,
+            Verdict::Forbidden(why) | Verdict::Closed(why) => return forbidden(why),
+            // A web page can also send a request to an address, though it cannot read the response.
+            _ if !has_certificate && headers.contains_key(ORIGIN) => {
+                return forbidden("a request from a web page needs a login");
             }
-            return Ok(certificate.unwrap_or(ANONYMOUS).into());
-        }
+            Verdict::Open | Verdict::OpenForFirstUser => return Ok(certificate.unwrap_or(ANONYMOUS).into()),
+        };
         let header = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let token = header.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
         let (mechanism, user, verdict) = match (basic::parse(header), token.zip(self.tokens.as_ref())) {
@@ -95,7 +110,7 @@ impl Logins {
                     Err(TokenError::NoKeys) => return Err(Failure::unavailable("the token issuer's keys are unknown")),
                 }
             }
-            (None, None) => return Err(self.unauthorized("this listener needs a login")),
+            (None, None) => return Err(self.unauthorized(why)),
         };
         let Err(reason) =
             verdict.and((!user.contains(SECOND_NAME)).then_some(()).ok_or("the user name has a NUL character"))

@@ -167,7 +167,7 @@ async fn serve_registry(
         (_, Some(api)) => api,
         (_, None) => client.current_api().await?,
     };
-    let principal = logins.principal(api, &head.headers, (&client.host, client.certificate.as_deref())).await?;
+    let principal = logins.principal(api, head, (&client.host, client.certificate.as_deref())).await?;
     registry.serve((api, api.registry_access(principal, client.host.clone())), route, (head, content), share).await
 }
 
@@ -188,7 +188,7 @@ async fn serve(
     }
     let api = client.current_api().await?;
     let proof = (&*client.host, client.certificate.as_deref());
-    let principal = client.listener.logins.principal(api, &head.headers, proof).await?;
+    let principal = client.listener.logins.principal(api, head, proof).await?;
     session.take_if(|session| *session.principal() != *principal);
     let session = session.get_or_insert_with(|| Session::new(api, principal, client.host.clone()));
     match route {

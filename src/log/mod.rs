@@ -212,7 +212,7 @@ impl Log {
             wake,
         };
         start::looks(runtime, &replica, &sequencer, (options.retention_check_every, options.compaction_check_every));
-        let raft = start::on(runtime, start::raft(parts, listener, times))?;
+        let raft = start::on(runtime, start::raft(parts, listener, options.transport.gate, times))?;
         let membership =
             start::membership(runtime, &raft, &peers, &replica, (&sequencer, options.transfer_drain, &fatal));
         Ok(Node {

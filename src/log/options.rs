@@ -78,6 +78,8 @@ pub struct Transport {
     pub(crate) prover: Option<super::cluster::join_proof::Prover>,
     /// The principals whose logins it admits as the leader, besides the cluster's superusers.
     pub(crate) super_users: std::collections::BTreeSet<String>,
+    /// If present, peers are accepted only once it is true, and the listener closes when its sender is dropped.
+    pub(crate) gate: Option<tokio::sync::watch::Receiver<bool>>,
 }
 
 impl LogOptions {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::TypeConfigExt;
 use openraft::{Config, ServerState, SnapshotPolicy};
+use tokio::sync::watch;
 
 use super::checkpoint::Checkpoints;
 use super::checkpoint::scheduler::{CheckpointScheduler, CheckpointTimes};
@@ -214,7 +215,12 @@ pub(crate) fn locate_in(wal: &Wal, file_bytes_max: u64) -> Locate {
 ///
 /// # Errors
 /// If openraft cannot start or the cluster cannot be formed.
-pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: CheckpointTimes) -> Result<Raft, LogError> {
+pub async fn raft(
+    parts: Parts,
+    listener: Option<TcpListener>,
+    gate: Option<watch::Receiver<bool>>,
+    times: CheckpointTimes,
+) -> Result<Raft, LogError> {
     let identity = parts.peers.identity().clone();
     let id = identity.node_id;
     parts.peers.share_fitness(parts.sequencer.fitness.clone());
@@ -263,7 +269,8 @@ pub async fn raft(parts: Parts, listener: Option<TcpListener>, times: Checkpoint
     CrossCheck::start(&parts.peers, local);
     spawn_boxed(super::peers::repair::run(parts.peers.clone()));
     if let Some(listener) = listener {
-        spawn_boxed(server::serve(listener, parts.peers.clone()));
+        let awaits_leader = !is_initialized && identity.role != Role::Alone;
+        spawn_boxed(server::serve_behind(gate, awaits_leader, listener, parts.peers.clone()));
     }
     if is_initialized {
         parts.peers.fitness().note_restart();

@@ -76,7 +76,7 @@ impl<'a> Decider<'a> {
             return Ok(());
         }
         let resource = topic.map_or("the cluster".to_owned(), |topic| format!("the topic '{topic}'"));
-        Err(Code::Forbidden.with(format!("This needs the right `{}` on {resource}.", operation.name())))
+        Err(Code::Forbidden.with(format!("This needs an ACL with the right `{}` on {resource}.", operation.name())))
     }
 
     pub(super) fn need_trust(&self) -> Result<(), Error> {

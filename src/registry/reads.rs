@@ -154,7 +154,8 @@ impl<'a> Decider<'a> {
 
     /// Checks the right to read a version, without naming its subject.
     fn need_schema(&self, found: &Version, id: impl std::fmt::Display) -> Result<(), Error> {
-        let message = format!("This needs the right `describe` on the topic of a subject with schema {id}.");
+        let message =
+            format!("This needs an ACL with the right `describe` on the topic of a subject with schema {id}.");
         self.need(Describe, Some(&found.subject)).map_err(|_| Code::Forbidden.with(message))
     }
 

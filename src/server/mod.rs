@@ -15,6 +15,7 @@ mod forming;
 mod http;
 mod options;
 mod page;
+mod peer_port;
 pub(crate) mod preflight;
 pub(crate) mod protections;
 mod readiness;
@@ -36,7 +37,7 @@ use tokio::task::JoinHandle;
 
 use crate::admin::metrics::Exporter;
 use crate::admin::page::Sources as PageSources;
-use crate::admin::{AdminState, Modules};
+use crate::admin::{AdminSecurity, AdminState, Modules};
 use crate::api::Api;
 use crate::config::Config;
 use crate::config::address::Address;
@@ -188,10 +189,11 @@ async fn serve(
     let mut http = http::Http::start(&config, &security, (of_http.clone(), views.clone()), stopping.clone()).await?;
     let records = crate::http::records::routes(of_http.clone(), views, http.has_registry, stopping.clone());
     let shown = (rooms.clone(), exporter, reload.clone(), PageSources { schemas, records, exposure: exposure.clone() });
-    let admin = start_admin(of_admin, shown, &security, (admin_runtime, stopping.clone()));
+    let admin = start_admin(of_admin, shown, security.for_admin(&sockets)?, (admin_runtime, stopping.clone()));
 
+    let (peer_port, gate) = peer_port::Gate::new(&security);
     let opening = {
-        let (config, path, transport) = (config.clone(), data_dir.clone(), security.transport());
+        let (config, path, transport) = (config.clone(), data_dir.clone(), security.transport(gate));
         let forming = forming::of(&config, &security.settings);
         tokio::task::spawn_blocking(move || open_storage(&config, path, advertised, (peers, transport, forming)))
     };
@@ -201,6 +203,7 @@ async fn serve(
     };
     let Opened { log, reader, segments, requests } = opened;
     security.protections.check(&log).map_err(std::io::Error::other)?;
+    peer_port.follow(&config, &security, log.clone()).map_err(std::io::Error::other)?;
     page::start(exposure, &config, &security, log.clone());
     if rooms.set(Modules { log: log.clone(), reader: reader.clone() }).is_err() {
         return Err(ServerError::Failed("the log was opened twice".into()));
@@ -235,12 +238,12 @@ async fn serve(
 fn start_admin(
     socket: std::net::TcpListener,
     (rooms, metrics, reload, sources): (Arc<OnceLock<Modules>>, Arc<Exporter>, Arc<Reload>, PageSources),
-    security: &security::Opened,
+    security: AdminSecurity,
     (runtime, stopping): (&tokio::runtime::Handle, watch::Receiver<bool>),
 ) -> JoinHandle<std::io::Result<()>> {
     let (connections, topics_page) = (crate::net::connections, crate::api::metrics::topics_page);
     let state = AdminState { rooms, metrics, reload, connections, topics_page };
-    let of_admin = (security.admin.clone(), sources);
+    let of_admin = (security, sources);
     runtime.spawn_boxed(async move {
         crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
     })

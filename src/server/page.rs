@@ -21,17 +21,10 @@ pub(super) fn exposure(config: &Config, security: &Opened, data_dir: &Path) -> A
     let (added, settings) = (&config.settings.others.added, &security.settings);
     let has = |name| data_dir.join(name).exists();
     let is_new = !has("node.json") && !has("log");
-    let addresses = config.listeners.iter().flat_map(|listener| [&listener.address, &listener.advertised]);
-    let addresses = addresses.chain([&config.admin_addr, &config.advertise_rpc_addr]);
-    let listed = added.page_hosts.split([',', ' ']).filter_map(|host| {
-        let url = if host.contains("://") { host.to_owned() } else { format!("http://{host}") };
-        Some(url::Url::parse(&url).ok()?.host_str()?.to_owned())
-    });
     Arc::new(Exposure {
         setting: added.page_records,
         is_secured: security.is_on() || settings.protects(),
         is_for_development: config.mode != Mode::Production && (is_new || has(DEVELOPMENT_FILE)),
-        hosts: addresses.map(|address| address.host.clone()).chain(listed).collect(),
     })
 }
 

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::net::TcpListener;
+use tokio::sync::watch;
 use zeroize::Zeroizing;
 
 use super::protections::{Protections, Sources};
@@ -13,6 +15,7 @@ use crate::api::security::Guard;
 use crate::api::security::login::Authenticator;
 use crate::config::Config;
 use crate::config::address::Address;
+use crate::config::security::ports::Ports;
 use crate::config::security::{SaslSettings, Security, TlsSettings};
 use crate::http;
 use crate::log::Log;
@@ -107,6 +110,7 @@ impl Opened {
             are_mechanisms_fixed: with_sasl().any(|sasl| !sasl.has_default_mechanisms),
             password_policy: PasswordPolicy::of(&settings),
             passwords: Arc::default(),
+            ports: Ports::of(config, &settings),
             takes_clients: settings.admin_takes_clients,
             are_users_open: settings.are_users_open,
             expects_first_user,
@@ -131,10 +135,16 @@ impl Opened {
         Ok(Self { settings, listeners, http, admin, peers, guard, protections, certificates, first_user })
     }
 
+    /// Returns the security of the admin port, which depends on the addresses that the Kafka listeners have got.
+    pub fn for_admin(&self, sockets: &[TcpListener]) -> std::io::Result<AdminSecurity> {
+        let bound: Vec<_> = sockets.iter().map(|it| Ok(it.local_addr()?.ip())).collect::<std::io::Result<_>>()?;
+        Ok(AdminSecurity { ports: self.admin.ports.clone().bound_to(bound), ..self.admin.clone() })
+    }
+
     /// Returns how this node and the others prove who they are.
-    pub fn transport(&self) -> Transport {
+    pub fn transport(&self, gate: Option<watch::Receiver<bool>>) -> Transport {
         let prover = self.first_user.as_ref().map(|(_, prover)| prover.clone());
-        Transport { tls: self.peers.clone(), prover, super_users: self.settings.super_users.clone() }
+        Transport { tls: self.peers.clone(), prover, super_users: self.settings.super_users.clone(), gate }
     }
 
     /// Reads the certificates again where they have changed. Blocks.
@@ -186,7 +196,9 @@ fn open_http(
     for listener in settings.http.iter().filter(|listener| !listener.is_closed) {
         let (name, mut own) = (listener.name.clone(), Vec::new());
         let tls = open(listener.security.tls.as_ref(), &mut own);
-        match noted(http::Logins::new(listener, PasswordPolicy::of(settings)), &mut own).filter(|_| own.is_empty()) {
+        let logins =
+            http::Logins::new(listener, (Ports::of(config, settings), tls.clone()), PasswordPolicy::of(settings));
+        match noted(logins, &mut own).filter(|_| own.is_empty()) {
             Some(logins) => {
                 listeners.push((listener.address.clone(), Arc::new(http::Listener::new(listener, tls, logins))))
             }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::security::{Opened, restrict};
 use crate::config::Config;
+use crate::config::security::ports::{Caller, Port, Verdict};
 use crate::log::Log;
 use crate::sasl::scram;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
@@ -56,10 +57,9 @@ pub(super) async fn follow_logins(security: Arc<Opened>, config: Config, log: Lo
             tokio::time::sleep(POLL).await;
         }
         restrict(&data_dir);
-        if config.listens_for_peers && !security.peers.is_closed() {
-            tracing::warn!(
-                "the cluster has logins or ACLs, but the peer port is open until katomic.rpc.tls is require"
-            );
+        let of_peers = security.admin.ports.decide(Port::Peer, Caller::default(), security.admin.now(Some(&log)));
+        if config.listens_for_peers && !security.peers.is_closed() && of_peers == Verdict::Open {
+            super::peer_port::warn_of_strangers();
         }
     }
     while stored(&log, SEED).is_none() {

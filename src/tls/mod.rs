@@ -18,6 +18,8 @@ use std::sync::Arc;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::{Mutex, RwLock};
+use rustls::pki_types::ServerName;
+use rustls::server::ParsedCertificate;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -101,6 +103,13 @@ impl Tls {
             io::Error::other(format!("no principal mapping rule matches {subject:?}"))
         })?;
         Ok((stream, Some(principal)))
+    }
+
+    /// Returns whether this listener's own certificate is for a host name.
+    pub fn is_for(&self, host: &str) -> bool {
+        let loaded = self.loaded.read();
+        let both = ParsedCertificate::try_from(&loaded.chain[0]).ok().zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(certificate, name)| rustls::client::verify_server_name(&certificate, &name).is_ok())
     }
 
     fn acceptor(&self) -> TlsAcceptor {

@@ -162,7 +162,6 @@ class TestAdmin(Site):
         self.walk(node, [({"tls": self.tls()}, 0), ({"tls": self.tls("ann")}, 403)], {"tls": self.tls("chief")})
         node.start([*settings, "listener.name.admin.ssl.client.auth=required"]).ready()
         assert node.ask("GET /v1/brokers", tls=self.tls("ann"))[0] == 200
-        assert "each of them can administer" in node.log()
 
     def test_a_client_without_tls_gets_a_hint(self):
         node = Node(self).start([*KEYS, "listener.security.protocol.map=admin:SSL"]).ready()

@@ -16,6 +16,7 @@ listener.security.protocol.map: SASL_PLAINTEXT
 {{- range concat $http (list "internal" (and .Values.external.enabled "external")) | compact }}
 listener.name.{{ . }}.ssl.client.auth: required
 {{- end }}
+listener.name.admin.ssl.client.auth: requested
 {{- end }}
 {{- if $auth.enabled }}
 {{- $users := list (print "User:" $auth.username) }}
@@ -51,9 +52,6 @@ katomic.unsecured.ports: {{ join "," . }}
 listener.name.{{ . }}.katomic.http.login: "false"
 {{- end }}
 {{- end }}
-{{- end }}
-{{- if and .Values.auth.enabled .Values.schemaRegistry.enabled }}
-katomic.registry.authorization: "true"
 {{- end }}
 {{- if .Values.racks.enabled }}
 replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
@@ -133,5 +131,7 @@ replica.selector.class: org.apache.kafka.common.replica.RackAwareReplicaSelector
 {{- if .Values.tls.requireClientCertificate }}
 - {name: KATOMIC_TLS_CERT, value: /etc/katomic/tls/tls.crt}
 - {name: KATOMIC_TLS_KEY, value: /etc/katomic/tls/tls.key}
+- {name: KATOMIC_ADMIN_TLS_CERT, value: /etc/katomic/tls/tls.crt}
+- {name: KATOMIC_ADMIN_TLS_KEY, value: /etc/katomic/tls/tls.key}
 {{- end }}
 {{- end }}

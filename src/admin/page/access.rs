@@ -1,10 +1,8 @@
 //! Decides who sees records, commits and lag history (`docs/reference/security.md`, "Who sees records").
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -22,7 +20,6 @@ use crate::state::security::rules::Rules;
 use crate::types::acl::{ANONYMOUS, names};
 
 const OFF: &str = "records are off on this node; the setting katomic.page.records turns them on";
-const FOREIGN_HOST: &str = "open this page by an IP address or localhost, or add its host name to katomic.page.hosts";
 const NO_PASSWORDS: &str = "no Kafka listener takes a password alone, so records need a client certificate, or \
     katomic.admin.require.auth=true";
 
@@ -35,8 +32,6 @@ pub(crate) struct Exposure {
     pub is_secured: bool,
     /// The node runs in a development mode, in a directory that it has begun in one.
     pub is_for_development: bool,
-    /// The node's own host names.
-    pub hosts: Vec<String>,
 }
 
 /// Who sees records.
@@ -62,15 +57,6 @@ impl Exposure {
         }
     }
 
-    /// Returns whether no other site can have made this `Host` point here, by DNS rebinding.
-    fn is_own_host(&self, host: &HeaderValue) -> bool {
-        Authority::try_from(host.as_bytes()).is_ok_and(|authority| {
-            let name = authority.host().trim_matches(['[', ']']).trim_end_matches('.');
-            let mut own = self.hosts.iter().map(|own| own.trim_end_matches('.')).chain(["localhost"]);
-            name.parse::<IpAddr>().is_ok() || own.any(|own| own.eq_ignore_ascii_case(name))
-        })
-    }
-
     async fn decide(&self, visitor: &Visitor, headers: &HeaderMap) -> Access {
         let forbidden = |why| Err(Denied(StatusCode::FORBIDDEN, why));
         let outdated = Denied(StatusCode::SERVICE_UNAVAILABLE, OUTDATED);
@@ -85,8 +71,7 @@ impl Exposure {
             _ if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") => {
                 return forbidden("another web site may not request records");
             }
-            Audience::AnyClient if headers.get(header::HOST).is_none_or(|it| self.is_own_host(it)) => ANONYMOUS.into(),
-            Audience::AnyClient => return forbidden(FOREIGN_HOST),
+            Audience::AnyClient => ANONYMOUS.into(),
             Audience::Users if !counted.is_empty() && visitor.has_password() => {
                 visitor.user(&counted).await.ok_or(Denied(StatusCode::UNAUTHORIZED, WRONG_PASSWORD))?
             }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::admin::auth::Visitor;
 use crate::config::security::Mechanism;
+use crate::config::security::ports::{Caller, Place, Port, Route, SUPERUSERS_ONLY, Verdict};
 use crate::state::configs::Configs;
 use crate::state::security::NAME_BYTES_MAX;
 use crate::state::security::rules::{
@@ -98,16 +99,18 @@ pub(super) async fn refusal(
         && new.needs_login >= old.needs_login
         && new.enforces_acls() >= old.enforces_acls()
         && new.takes_plain <= old.takes_plain;
-    let has_owner = visitor.has_superuser_password(&old) || !settings.own.super_users.is_empty();
+    let [before, after] = [&old, &new].map(|rules| settings.under(rules, visitor.log.as_ref()));
+    let has_owner = before.has_superuser_password || !settings.own.super_users.is_empty();
     if !only_tightens
         && has_owner
         && !settings.are_users_open
-        && let Some(refusal) = visitor.unless_superuser().await
+        && let Some(refusal) = visitor.unless_superuser(SUPERUSERS_ONLY).await
     {
         return Some(refusal);
     }
-    let is_closed = new.needs_admin_login || (settings.takes_clients && new.enforces_acls());
-    let locks_out = is_closed && !visitor.has_superuser_password(&new) && !visitor.has_superuser_certificate(&new);
+    let on_loopback = Caller { place: Place::Loopback, ..Caller::default() };
+    let is_closed = settings.ports.decide(Port::Admin(Route::Other), on_loopback, after) != Verdict::Open;
+    let locks_out = is_closed && !after.has_superuser_password && !visitor.has_superuser_certificate(&new);
     let why = "no superuser could log in at the admin port; set superusers, and create one of those users first";
     locks_out.then(|| (StatusCode::BAD_REQUEST, Json(json!({ name: why }))).into_response())
 }

@@ -9,7 +9,8 @@ use super::validate::Rejected;
 use crate::api::Call;
 use crate::api::resources::registry::is_on;
 use crate::api::rules::access::Access;
-use crate::config::settings::added::{REGISTRY_AUTHORIZATION, REGISTRY_PROTECTED};
+use crate::api::rules::subjects::registry_authorization;
+use crate::config::settings::added::REGISTRY_PROTECTED;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::RecordBatch;
@@ -46,7 +47,8 @@ impl Admitted {
         });
         if !machine.configs().is_claimed(topic) {
             // MirrorMaker may still be filling the topic.
-            return if may_take_over || !is_set(REGISTRY_AUTHORIZATION) { Self::All } else { Self::Probes };
+            let is_unguarded = || registry_authorization(machine, &call.api.settings.running.read()) == Some(false);
+            return if may_take_over || is_unguarded() { Self::All } else { Self::Probes };
         }
         match may_take_over.then(|| machine.external_registry()) {
             Some(Some(_)) => Self::All,

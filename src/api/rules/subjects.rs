@@ -1,10 +1,12 @@
 //! What a client of the schema registry may do.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::access::{Access, THE_CLUSTER};
 use crate::api::{Api, Caller};
 use crate::config::settings::added::REGISTRY_AUTHORIZATION;
+use crate::state::Machine;
 use crate::types::acl::{ANONYMOUS, Operation, ResourceType};
 
 /// The rights of a client, as of the arrival of its request.
@@ -15,11 +17,18 @@ pub(crate) struct RegistryAccess {
     pub is_trusted: bool,
 }
 
+/// Returns `katomic.registry.authorization`: the cluster's value, else this node's. It is `None` for `auto`.
+pub(in crate::api) fn registry_authorization(machine: &Machine, of_node: &BTreeMap<String, String>) -> Option<bool> {
+    let value =
+        machine.configs().get(REGISTRY_AUTHORIZATION).or(of_node.get(REGISTRY_AUTHORIZATION).map(String::as_str));
+    value?.parse().ok()
+}
+
 impl Api {
-    /// Returns `katomic.registry.authorization`: the cluster's value, else this node's.
+    /// Returns whether ACLs decide the rights in the registry.
     pub(crate) fn authorizes_subjects(&self) -> bool {
-        let of_node = || self.settings.running.read().get(REGISTRY_AUTHORIZATION).is_some_and(|value| value == "true");
-        self.log.read(|machine| machine.configs().parsed(REGISTRY_AUTHORIZATION)).unwrap_or_else(of_node)
+        let setting = self.log.read(|machine| registry_authorization(machine, &self.settings.running.read()));
+        setting.unwrap_or_else(|| self.rules().policy.is_some())
     }
 
     pub(crate) fn registry_access(&self, principal: Arc<str>, host: Arc<str>) -> RegistryAccess {

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::properties::Findings;
-use crate::config::file;
+use crate::config::{Choices, Origin, SettingValue, file};
 
 /// The file with the cluster's properties, beside the node's.
 pub(in crate::cli) const BOOTSTRAP_YAML: &str = ".bootstrap.yaml";
@@ -21,6 +21,15 @@ fn has_line(path: &Path, start: &str) -> bool {
 /// Returns whether a file is Redpanda's. Entry scripts write it under any name.
 pub(in crate::cli) fn is_node_file(path: &Path) -> bool {
     file::has_extension(path, &["yaml", "yml"]) || has_line(path, "redpanda:")
+}
+
+/// Marks a source as Redpanda's node file. Testcontainers creates all of a test's users from outside the container and
+/// without a login, also after the superuser. So its file counts as one with `admin_api_require_auth: false`.
+pub(in crate::cli) fn mark_as_node_file(source: &mut Choices, path: &Path) {
+    source.origin = Origin::Redpanda;
+    if has_line(path, OF_TESTCONTAINERS) {
+        source.set.entry("katomic.admin.require.auth".to_owned()).or_insert(SettingValue::Flag(false));
+    }
 }
 
 /// Testcontainers for Node.js starts the node first, and then copies the file with the published port. It relies on

@@ -12,6 +12,7 @@ use super::{ServeArgs, start_logging, warn_of_unused};
 use crate::cli::output::{Output, end, warn};
 use crate::cli::redpanda::{self, Line};
 use crate::config::security::http::{HttpListener, REGISTRY};
+use crate::config::security::ports::{Port, Route, Verdict};
 use crate::config::security::{ListenerSettings, PeerTls, Security, TlsSettings};
 use crate::config::{Choices, Config, Mode, kafka_file};
 use crate::types::settings::names::{self, BROKER_NAMES};
@@ -166,22 +167,34 @@ fn ports(config: &Config) -> Vec<Value> {
         );
         let rights = match *service == REGISTRY {
             false => rights.clone(),
-            true if config.settings.others.added.registry_authorization => format!("by topic ACLs; {superusers}"),
+            true if config.settings.others.added.registry_authorization.unwrap_or(security.policy.is_some()) => {
+                format!("by topic ACLs; {superusers}")
+            }
             true if own.authenticates() => format!("all schemas; modes and hard deletes only for {superusers}"),
             true => "all schemas".to_owned(),
         };
         let (login, rights) = if *is_closed { ("closed", "nothing") } else { (&*login, &*rights) };
         rows.push(row(name, address, tls.is_some(), login, rights));
     }
-    let rights = match security.admin_requires_auth || (security.admin_takes_clients && acls.is_some()) {
-        true => format!("only {superusers}; metrics and probes are open"),
-        false if security.are_users_open => "everything".to_owned(),
-        false => "everything; only superusers manage users, once one has a password".to_owned(),
+    let (verdict, is_remote) =
+        (security.verdict_at_start(config, Port::Admin(Route::Other)), !config.admin_addr.is_loopback());
+    let is_closed = security.admin_requires_auth || (security.admin_takes_clients && acls.is_some());
+    let guards_strangers = is_remote && matches!(verdict, Verdict::Superusers(_));
+    let rights = match verdict {
+        _ if is_closed => format!("only {superusers}; metrics and probes are open"),
+        _ if guards_strangers => format!("from other machines only {superusers}; metrics and probes are open"),
+        Verdict::OpenForFirstUser if is_remote => format!("everything, until one of the {superusers} has a password"),
+        _ if security.are_users_open => "everything".to_owned(),
+        _ => "everything; only superusers manage users, once one has a password".to_owned(),
     };
-    let login = login(&security.admin_tls, security.admin_requires_auth.then(|| "password".to_owned()));
+    let needs_password = security.admin_requires_auth || (guards_strangers && !is_closed);
+    let login = login(&security.admin_tls, needs_password.then(|| "password".to_owned()));
     rows.push(row("admin", &config.admin_addr, security.admin_tls.is_some(), &login, &rights));
     rows.push(match security.peers.as_ref().filter(|peers| peers.step == PeerTls::Require) {
         _ if !config.listens_for_peers => row("rpc", &"", false, "closed", "nothing"),
+        _ if security.verdict_at_start(config, Port::Peer) != Verdict::Open => {
+            row("rpc", &config.rpc_addr, false, "closed", "nothing, unless the node is in a cluster already")
+        }
         None => row("rpc", &config.rpc_addr, false, "none", "everything, as a node"),
         Some(peers) => {
             let named = peers.principals.iter().chain(&peers.hosts).map(String::as_str);

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::ServeArgs;
 use super::variables::Variables;
 use crate::cli::redpanda::properties::Findings;
-use crate::config::{Choices, ORDER_FILE};
+use crate::config::{Choices, ORDER_FILE, Origin};
 
 /// The flags for which `rpk redpanda start` has a variable.
 pub(super) const OF_RPK: [(&str, &str); 8] = [
@@ -72,7 +72,7 @@ impl ServeArgs {
                 args.put(flag, Some((variable, value)));
             }
         }
-        (args, defaults.choices(found))
+        (args, Choices { origin: Origin::Image, ..defaults.choices(found) })
     }
 
     /// Returns whether a flag is given, or the setting that it stands for.

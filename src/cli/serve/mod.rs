@@ -20,7 +20,7 @@ use super::redpanda::properties::Findings;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
 use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
-use crate::config::{Choices, Config, ConfigError, SettingValue, boolean, logging};
+use crate::config::{Choices, Config, ConfigError, Origin, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::trees::CollectTree;
 use sources::Resolved;
@@ -212,6 +212,8 @@ impl ServeArgs {
         // Only as a flag does an empty value remove the file's seeds.
         let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
         let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
+        // In the order of Katomic 0.2, the image's defaults rank as flags.
+        let is_of_image = self.by_variable.get("rpc_addr").is_some_and(|name| name.starts_with("KATOMIC_DEFAULT_"));
         Choices {
             data_dir: path(&self.data_dir),
             node_id: given(&self.node_id).and_then(|id| findings.note(node_id(id))),
@@ -226,6 +228,7 @@ impl ServeArgs {
             unsafe_bypass_fsync: self.unsafe_bypass_fsync,
             log: given(&self.log),
             set,
+            origin: if is_of_image { Origin::Image } else { Origin::Operator },
         }
     }
 

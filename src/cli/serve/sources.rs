@@ -8,7 +8,7 @@ use super::following::Following;
 use super::variables::{self, Variables};
 use super::{ServeArgs, check, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
-use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file};
+use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file, mark_as_node_file};
 use crate::cli::redpanda::properties::{Findings, Properties, text};
 use crate::cli::redpanda::translation::translate;
 use crate::config::address::Address;
@@ -248,6 +248,9 @@ impl Files {
         let credit = |(name, step)| (name, take_equal(&mut rest, &translate(&step, &flags, &mut Findings::default())));
         let mut layers = vec![(IMAGE.to_owned(), of_image.clone())];
         layers.extend(steps.into_iter().map(credit));
+        if args.is_start || !self.of_node.0.is_empty() || !of_cluster.0.is_empty() {
+            mark_as_node_file(&mut layers[1].1, &self.yaml);
+        }
         layers.push(("--set redpanda.…".to_owned(), rest));
         layers.extend(self.own.clone().map(|own| (self.path.display().to_string(), own)));
         layers.push((FLAGS.to_owned(), flags));

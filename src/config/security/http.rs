@@ -5,10 +5,10 @@
 
 use super::given::Reader;
 use super::tls::CLIENT_AUTH;
-use super::{ClientAuth, ListenerSettings, ProtocolMap, SaslSettings, TlsSettings, UNSECURED_PORTS};
+use super::{ClientAuth, ListenerSettings, ProtocolMap, SaslSettings, TlsSettings};
 use crate::config::address::Address;
 use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
-use crate::config::{Config, ConfigError, Mode, listeners};
+use crate::config::{Config, ConfigError, listeners};
 
 /// Whether a listener needs a password or a token.
 pub(crate) const LOGIN: &str = "katomic.http.login";
@@ -123,7 +123,6 @@ pub(super) fn advertise(from: Reader<'_>, config: &Config, all: &mut [HttpListen
 
 /// What the node's other settings mean for its HTTP listeners.
 pub(super) struct Surroundings<'a> {
-    pub config: &'a Config,
     pub map: &'a ProtocolMap,
     /// Another port has TLS, a login or ACLs.
     pub is_secured: bool,
@@ -151,14 +150,6 @@ pub(super) fn read(from: Reader<'_>, (service, name, address): &Named, around: &
     if has_login && !has_tls {
         from.warn(service.setting, &format!("the listener {name} has no TLS, so passwords reach it unencrypted"));
     }
-    let is_allowed =
-        from.list(UNSECURED_PORTS, ',').any(|it| [name, service.name].iter().any(|own| it.eq_ignore_ascii_case(own)));
-    let is_closed =
-        around.is_secured && around.config.mode == Mode::Production && !security.authenticates() && !is_allowed;
-    if is_closed {
-        let reason = format!("the listener {name} stays closed, because it has no login; give it one, or list it here");
-        from.warn(UNSECURED_PORTS, &reason);
-    }
     HttpListener {
         name: name.clone(),
         service: *service,
@@ -166,6 +157,6 @@ pub(super) fn read(from: Reader<'_>, (service, name, address): &Named, around: &
         advertised: None,
         security,
         is_login_implied: has_login && said.is_none(),
-        is_closed,
+        is_closed: false,
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod jaas;
 mod java_pattern;
 mod mapping;
 mod peers;
+pub(crate) mod ports;
 mod sasl;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Config, ConfigError, Mode};
+use super::{Config, ConfigError};
 use crate::types::acl::{Policy, USER_PREFIX};
 use crate::types::trees::CollectTree;
 pub(crate) use dropped::dropped_listeners;
@@ -31,7 +32,6 @@ use tls::CLIENT_AUTH;
 pub(crate) use tls::{ClientAuth, SubjectFormat, TlsSettings};
 
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
-const UNSECURED_PORTS: &str = "katomic.unsecured.ports";
 /// The name, in settings, of a Kafka listener that has none.
 pub(crate) const UNNAMED: &str = "default";
 const ADMIN: &str = "admin";
@@ -89,6 +89,8 @@ pub(crate) struct Security {
     pub admin_takes_clients: bool,
     /// `katomic.admin.users.open`.
     pub are_users_open: bool,
+    /// `katomic.unsecured.ports`.
+    pub unsecured: BTreeSet<String>,
     pub peers: Option<PeerSettings>,
     /// The peer port cannot be protected as asked, and the node needs none.
     pub closes_peer_port: bool,
@@ -125,7 +127,7 @@ impl Security {
         let listeners: Vec<_> = names.iter().map(|name| listener(from.on(name), &map, inherits)).collect();
         // A Kafka listener may be named `admin` too. The entry is then its own.
         let uses = map.get(ADMIN).filter(|_| !names.iter().any(|name| name == ADMIN)).copied();
-        let (admin_tls, admin_takes_clients) = admin(from.on(ADMIN), uses.unwrap_or_default(), &listeners);
+        let (admin_tls, admin_takes_clients) = admin(from.on(ADMIN), uses.unwrap_or_default());
         let (peers, closes_peer_port) = peers::read(from, config, &map, controller);
         let mut security = Self {
             listeners,
@@ -134,6 +136,7 @@ impl Security {
             admin_requires_auth: from.flag("katomic.admin.require.auth"),
             admin_takes_clients,
             are_users_open: from.flag("katomic.admin.users.open"),
+            unsecured: ports::unsecured(from, &of_http),
             peers,
             closes_peer_port,
             policy: policy(from),
@@ -143,11 +146,13 @@ impl Security {
             link: client::LinkSource::read(from),
             warnings: BTreeSet::new(),
         };
-        let around = http::Surroundings { config, map: &map, is_secured: security.protects(), inherits };
-        security.http = of_http.iter().map(|listener| http::read(from, listener, &around)).collect();
+        let around = http::Surroundings { map: &map, is_secured: security.protects(), inherits };
+        let read = of_http.iter().map(|listener| http::read(from, listener, &around));
+        let checked = |it| http::HttpListener { is_closed: ports::keeps_closed(from, config, &security, &it), ..it };
+        security.http = read.map(checked).collect();
         http::advertise(from, config, &mut security.http);
         security.check_superusers(from);
-        security.check_ports(config, from);
+        ports::check(from, config, &security);
         let all = names.iter().map(String::as_str).chain([controller].into_iter().filter(|it| map.contains_key(*it)));
         let secured = all.filter(|name| protocol(&map, name).is_some_and(|uses| uses != (false, false)));
         // It is a setting of clients, which Kafka's brokers ignore.
@@ -176,7 +181,7 @@ impl Security {
             from.warn("katomic.admin.require.auth", "the admin port has no TLS, so passwords reach it unencrypted");
         }
         if self.are_users_open && self.is_on() && !self.admin_requires_auth {
-            from.warn("katomic.admin.users.open", "anyone who reaches the admin port can change users and superusers");
+            from.warn("katomic.admin.users.open", "whoever may use the admin port can change users and superusers");
         }
     }
 
@@ -190,58 +195,6 @@ impl Security {
     /// Returns whether any port has TLS, a login or ACLs.
     pub fn protects(&self) -> bool {
         self.is_on() || self.admin_requires_auth || self.admin_tls.is_some() || self.peers.is_some()
-    }
-
-    /// Returns the admin and peer ports that strangers can use from other machines, with their addresses.
-    fn open_ports(&self, config: &Config) -> Vec<(&'static str, String)> {
-        let by_certificate = self.admin_tls.as_ref().is_some_and(TlsSettings::needs_certificate);
-        let peers_closed = self.peers.as_ref().is_some_and(|peers| peers.step == PeerTls::Require);
-        let ports = [
-            (ADMIN, &config.admin_addr, self.admin_requires_auth || by_certificate),
-            (RPC, &config.rpc_addr, peers_closed || self.closes_peer_port || !config.listens_for_peers),
-        ];
-        let open = ports.into_iter().filter(|(_, address, closed)| !closed && !address.is_loopback());
-        open.map(|(name, address, _)| (name, address.to_string())).collect()
-    }
-
-    /// Refuses ACLs in production while another port lets strangers bypass them.
-    fn check_ports(&self, config: &Config, from: Reader<'_>) {
-        let ports = [ADMIN, RPC, http::PROXY.name, http::REGISTRY.name].into_iter();
-        let ports = ports.chain(self.http.iter().map(|it| it.name.as_str()));
-        let ports: Vec<_> = ports.collect_tree::<BTreeSet<_>>().into_iter().map(|port| (port, port)).collect();
-        let named = from.list(UNSECURED_PORTS, ',').filter_map(|word| from.choose(UNSECURED_PORTS, word, &ports));
-        let named: Vec<_> = named.collect();
-        let enforces = self.policy.as_ref().is_some_and(|policy| !policy.audit) && config.mode == Mode::Production;
-        for (port, address) in self.open_ports(config).into_iter().filter(|(port, _)| enforces && !named.contains(port))
-        {
-            let remedy = if port == ADMIN { "katomic.admin.require.auth=true" } else { "katomic.rpc.tls=require" };
-            let expected = format!(
-                "a list with {port}, or else set {remedy}: anyone who reaches {address} can get around the ACLs"
-            );
-            from.refuse(UNSECURED_PORTS, &expected);
-        }
-    }
-
-    /// Warns about the ports that need no login and listen beyond loopback, and about settings that may mislead.
-    pub fn warn_of_open_ports(&self, config: &Config) {
-        for (setting, reason) in &self.warnings {
-            tracing::warn!(setting, reason, "check this security setting");
-        }
-        let of_http = self.http.iter().filter(|it| !it.is_closed).map(|it| (&it.address, &it.security));
-        let listeners = config.listeners.iter().map(|it| &it.address).zip(&self.listeners).chain(of_http);
-        let kafka = listeners.filter(|(address, security)| !security.authenticates() && !address.is_loopback());
-        let others = self.open_ports(config).into_iter().filter(|(port, _)| *port == ADMIN || self.is_on());
-        let kafka = kafka.map(|(address, _)| address.to_string());
-        let open: Vec<String> = kafka.chain(others.map(|(_, address)| address)).collect();
-        if !open.is_empty() {
-            tracing::warn!(
-                addresses = open.join(","),
-                "there is no authentication on these addresses: any client that reaches them can use them"
-            );
-        }
-        if self.policy.as_ref().is_some_and(|policy| policy.audit) {
-            tracing::warn!("katomic.acl.audit: requests that the ACLs deny are logged, and served");
-        }
     }
 }
 
@@ -310,21 +263,15 @@ fn listener(from: Reader<'_>, map: &ProtocolMap, inherits: bool) -> ListenerSett
 }
 
 /// Reads the admin port's TLS, and [`Security::admin_takes_clients`].
-fn admin(from: Reader<'_>, (tls, sasl): (bool, bool), listeners: &[ListenerSettings]) -> (Option<TlsSettings>, bool) {
+fn admin(from: Reader<'_>, (tls, sasl): (bool, bool)) -> (Option<TlsSettings>, bool) {
     if sasl {
         from.refuse(PROTOCOL_MAP, "PLAINTEXT or SSL for admin");
     }
     let tls = tls.then(|| TlsSettings::read(from, ClientAuth::read(from)));
-    let Some(own) = tls.as_ref().filter(|tls| tls.needs_certificate()) else { return (tls, false) };
+    let needs_certificate = tls.as_ref().is_some_and(TlsSettings::needs_certificate);
     let is_own =
-        [CLIENT_AUTH, "ssl.truststore.location", "ssl.truststore.certificates"].iter().any(|it| from.is_own(it));
-    let mut of_clients = listeners.iter().flat_map(|it| &it.tls).filter(|it| it.client_auth != ClientAuth::None);
-    if is_own && !from.flag("katomic.admin.require.auth") && of_clients.any(|it| it.truststore == own.truststore) {
-        let reason = "the admin port trusts the authority of Kafka's clients, so each of them can administer the \
-                      cluster; give it another, or set katomic.admin.require.auth=true";
-        from.warn("listener.name.admin.ssl.truststore.location", reason);
-    }
-    (tls, !is_own)
+        || [CLIENT_AUTH, "ssl.truststore.location", "ssl.truststore.certificates"].iter().any(|it| from.is_own(it));
+    (tls, needs_certificate && !is_own())
 }
 
 fn policy(from: Reader<'_>) -> Option<Arc<Policy>> {

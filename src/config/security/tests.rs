@@ -1,7 +1,7 @@
 //! Tests of the security settings: what they turn on, and which mistakes stop the start.
 
 use super::*;
-use crate::config::{Choices, SettingValue};
+use crate::config::{Choices, Mode, SettingValue};
 
 const TWO: &str = "inside://127.0.0.1:1,OUTSIDE://127.0.0.1:2";
 
@@ -59,15 +59,14 @@ fn a_security_setting_that_would_have_no_effect_fails_startup() {
 }
 
 #[test]
-fn production_mode_refuses_acls_with_an_unsecured_admin_or_peer_port() {
+fn production_mode_refuses_acls_with_an_unsecured_peer_port() {
     let exposed = |mode, more: &str| {
         let (admin_addr, rpc_addr) = (Some("0.0.0.0:1".into()), Some("10.0.0.1:2".into()));
         let choices = Choices { admin_addr, rpc_addr, mode: Some(mode), ..Choices::default() };
         resolve(choices, &format!("authorizer.class.name=StandardAuthorizer super.users=User:a {more}")).map(drop)
     };
-    assert!(exposed(Mode::Production, "").unwrap_err().contains("katomic.admin.require.auth=true"));
-    assert!(exposed(Mode::Production, "katomic.admin.require.auth=true").unwrap_err().contains("katomic.rpc.tls"));
-    assert_eq!(exposed(Mode::Production, "katomic.admin.require.auth=true katomic.unsecured.ports=rpc"), Ok(()));
+    assert!(exposed(Mode::Production, "").unwrap_err().contains("katomic.rpc.tls"));
+    assert_eq!(exposed(Mode::Production, "katomic.unsecured.ports=rpc"), Ok(()));
     assert_eq!(exposed(Mode::Production, "katomic.acl.audit=true"), Ok(()));
     assert_eq!(exposed(Mode::Dev, ""), Ok(()));
 }

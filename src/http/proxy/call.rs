@@ -37,7 +37,7 @@ pub(in crate::http) struct Call<'a> {
 impl Call<'_> {
     /// Checks the login again, for a request that has waited.
     pub(super) async fn confirm_login(&self) -> Result<(), Failure> {
-        self.listener.logins.principal(self.api, &self.head.headers, self.proof).await.map(drop)
+        self.listener.logins.principal(self.api, self.head, self.proof).await.map(drop)
     }
 
     /// Returns a parameter of the query that is a number of at least 0.

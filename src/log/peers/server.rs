@@ -15,6 +15,7 @@ use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 use openraft::type_config::TypeConfigExt;
 use tokio::io::{AsyncRead, AsyncWriteExt};
+use tokio::sync::watch;
 
 use super::frame::{self, Frame, FrameReader};
 use super::handshake::{Agreement, Capabilities, Claim};
@@ -39,6 +40,23 @@ const REFUSAL_LOGGED_EVERY: Duration = Duration::from_secs(5);
 /// Answers the requests that the cluster layer decides: `Change`, `Join`, `Overview` and `Security`.
 pub(in crate::log) trait ClusterHandler: Send + Sync {
     fn answer(&self, ask: PeerRequest, attached: Bytes) -> BoxFuture<'_, (Answer, Option<Bytes>)>;
+}
+
+/// Accepts connections from when the gate opens until it is dropped. A node that awaits its first leader does not wait
+/// for the gate, because it has no members to be judged by.
+pub(in crate::log) async fn serve_behind(
+    gate: Option<watch::Receiver<bool>>,
+    awaits_leader: bool,
+    listener: TcpListener,
+    peers: Arc<Peers>,
+) {
+    let Some(mut gate) = gate else { return serve(listener, peers).await };
+    if awaits_leader || gate.wait_for(|is_open| *is_open).await.is_ok() {
+        tokio::select! {
+            () = serve(listener, peers) => {}
+            () = async { drop(gate.wait_for(|_| false).await) } => {}
+        }
+    }
 }
 
 /// Accepts connections until the runtime ends.

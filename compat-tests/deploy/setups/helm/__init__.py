@@ -69,7 +69,7 @@ def helm_sasl(runtime: Runtime) -> None:
         f"topic create {TOPIC} -p 3 -r 3",
     ):
         shell(first, f". /chart/variables; rpk {command}")
-    assert release.console() == [200, 200]
+    assert release.console() == [401, 200]
 
     values.users, values.replicas = {"app": "second", "added": "pw"}, 4
     release.apply()
@@ -81,7 +81,9 @@ def helm_sasl(runtime: Runtime) -> None:
     assert "added" in release.admin(release.leader(), "GET", "cluster_config")["superusers"]
 
     del values.users["app"]
+    values.cluster["admin_api_require_auth"] = False
     upgrades_after_a_restart(release, "superusers")
+    assert release.console() == [200, 200]
     login = "-X user=app -X pass=second -X sasl.mechanism=SCRAM-SHA-512"
     shows(first, f"! rpk topic create other {login}", "TOPIC_AUTHORIZATION_FAILED")
 

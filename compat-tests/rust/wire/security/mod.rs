@@ -16,6 +16,7 @@ mod records;
 mod registry;
 mod rights;
 mod stale;
+mod strangers;
 
 use std::io::Write;
 use std::net::TcpStream;

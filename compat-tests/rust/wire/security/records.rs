@@ -108,7 +108,7 @@ fn a_secured_node_shows_each_user_only_what_it_may_read_although_its_admin_port_
 
 #[test]
 fn a_schema_is_shown_and_decodes_a_record_only_with_the_registrys_right() {
-    let node = Secured::start(&[registry::LISTENER, "katomic.registry.authorization=true"]);
+    let node = Secured::start(&[registry::LISTENER]);
     node.run("topic create in; user create ann; acl create --allow-principal ann --operation read --topic in");
     let (admin, ann) = ([&*login("admin", PASSWORD)], [&*login("ann", PASSWORD)]);
     registry::decided(&node.nodes[0].http, "POST /subjects/other-value/versions", &admin, r#"{"schema":"\"int\""}"#)
@@ -122,7 +122,7 @@ fn a_schema_is_shown_and_decodes_a_record_only_with_the_registrys_right() {
 
 #[test]
 fn a_dead_letter_is_decoded_in_the_context_of_its_job_and_its_header_gives_no_right() {
-    let node = Secured::start(&[registry::LISTENER, "katomic.registry.authorization=true"]);
+    let node = Secured::start(&[registry::LISTENER]);
     node.run("topic create in; user create ann; acl create --allow-principal ann --operation read --topic in");
     let (admin, ann, at) = ([&*login("admin", PASSWORD)], [&*login("ann", PASSWORD)], &node.nodes[0].http);
     for (subject, field) in [("users-value", "age"), (":.billing:jobs-value", "cents"), (":.eu:in-value", "own")] {
@@ -163,7 +163,9 @@ fn a_new_development_node_shows_records_under_its_own_names_until_logins_are_tur
         await_text(&node, &[&format!("Host: {host}")], "order");
     }
     for host in ["other.example", "localhost.other.example", "127.0.0.1.other.example:9644"] {
-        assert_refused(&node, &[&format!("Host: {host}")], 403);
+        for path in GUARDED.into_iter().chain(["access", "entries"]) {
+            assert_eq!(get(&node, path, &[&format!("Host: {host}")]).status, 403, "{path}");
+        }
     }
     set(&node, &json!({ "superusers": ["admin"] }));
     node.run("user create admin");

@@ -17,8 +17,8 @@ fn ask(address: &str, user: &str, line: &str, body: &str) -> Reply {
 }
 
 #[test]
-fn every_user_may_register_at_every_node_but_modes_and_hard_deletes_need_a_superuser() {
-    let mut cluster = Secured::new(3, &[LISTENER]);
+fn without_authorization_every_user_may_register_at_every_node_but_modes_and_hard_deletes_need_a_superuser() {
+    let mut cluster = Secured::new(3, &[LISTENER, "katomic.registry.authorization=false"]);
     cluster.restart();
     cluster.run("acl create --deny-principal * --operation all --topic _schemas; user create ann");
     for (id, Machine { http, .. }) in (1..).zip(&cluster.nodes) {
@@ -79,7 +79,7 @@ fn with_authorization_the_acls_of_a_subjects_topic_decide_and_lists_are_filtered
 
 #[test]
 fn a_topics_acls_hold_in_every_context_and_under_every_spelling() {
-    let node = Secured::start(&[LISTENER, "katomic.registry.authorization=true"]);
+    let node = Secured::start(&[LISTENER]);
     let by = |user, line: &str, body: &str| ask(&node.nodes[0].http, user, line, body);
     node.run("user create ann; acl create --allow-principal ann --operation all --topic *");
     node.run("acl create --deny-principal ann --operation all --topic secret");
@@ -112,7 +112,7 @@ fn a_topics_acls_hold_in_every_context_and_under_every_spelling() {
 
 #[test]
 fn write_on_all_topics_changes_no_schema_even_in_the_group_of_a_registry() {
-    let node = Secured::start(&[LISTENER, "katomic.registry.authorization=true"]);
+    let node = Secured::start(&[LISTENER]);
     node.run("user create ann; acl create --allow-principal ann --operation read,write --topic * --group *");
     node.run("user create external; acl create --allow-principal external --operation write --topic _schemas");
     let codes = || ["ann", "external"].map(|user| write_tombstone(&mut node.log_in(user)));

@@ -45,8 +45,8 @@ impl Translation<'_> {
         if map.iter().any(|entry| entry.contains("SASL_") || entry.ends_with("SSL")) {
             self.put("listener.security.protocol.map", map.join(","));
         }
-        if self.take_flag("admin_api_require_auth") == Some(true) {
-            self.put("katomic.admin.require.auth", "true");
+        if let Some(is_required) = self.take_flag("admin_api_require_auth") {
+            self.put("katomic.admin.require.auth", is_required.to_string());
         }
         if self.take_flag("kafka_enable_authorization").or(enable_sasl) == Some(true) {
             self.put("authorizer.class.name", "StandardAuthorizer");

@@ -121,7 +121,7 @@ pub(super) const OWN: &[Setting] = &[
         String,
         Some(""),
         Any,
-        "Comma-separated further host names under which the status page shows records without a login.",
+        "Comma-separated further host names under which the HTTP ports serve clients without a login.",
     ),
     setting(
         "katomic.page.records",
@@ -177,10 +177,10 @@ pub(super) const OWN: &[Setting] = &[
     ),
     setting(
         "katomic.registry.authorization",
-        Boolean,
-        Some("false"),
+        String,
+        Some("auto"),
         Any,
-        "Whether a topic's ACLs decide who may use its subjects in the schema registry.",
+        "Whether a topic's ACLs decide who may use its subjects: true, false, or auto for whenever ACLs are on.",
     ),
     setting(
         "katomic.registry.topic.protected",
