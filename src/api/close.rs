@@ -49,7 +49,7 @@ reasons! {
     LeaderChanged, "leader_changed", Retry, "the leader has changed, and the client must repeat its request";
     ForwardFailed, "forward_failed", Retry, "this node's connection to the leader has failed";
     LateRequest, "late_request", Retry, "the client may have repeated this request on a newer connection";
-    StuckProducer, "stuck_producer", Refusal, "a librdkafka producer waits for a coordinator until a connection changes";
+    StuckProducer, "stuck_producer", Refusal, "a librdkafka producer may wait for a coordinator until this close";
     StuckConsumer, "stuck_consumer", Refusal, "librdkafka repeats an OffsetFetch only after a lost connection";
     ProduceFailed, "produce_failed", Refusal, "a Produce with acks=0 has failed";
     LoginRequired, "login_required", Fault, "the client has not logged in";

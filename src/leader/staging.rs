@@ -22,11 +22,6 @@ impl<'a> StagingHandler<'a> {
         self.handler.transactions.exposure()
     }
 
-    /// Returns whether the producer of a transaction from an earlier term has sent at most its records since.
-    pub fn awaits_producers(self) -> bool {
-        self.handler.transactions.awaits_producers()
-    }
-
     /// Returns the changes for the standby, for the sequencer to take. Returns `None` unless this term has a standby.
     pub fn standby_changes(self) -> Option<&'a mut Vec<StandbyChange>> {
         self.handler.transactions.standby_changes()

@@ -46,6 +46,11 @@ impl Client {
         Self { id, ..self }
     }
 
+    /// The same, but its correlation ids follow those of `earlier`, as librdkafka's do.
+    pub fn continuing(self, earlier: &Self) -> Self {
+        Self { next: earlier.next, ..self }
+    }
+
     /// A connection that has told its software, as clients do first.
     pub fn introduced(mut self, software: &'static str) -> Self {
         assert_eq!(self.ask(&hello(software), 3).expect("an answer").error_code, 0);

@@ -21,6 +21,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, StrBytes};
 
 use crate::api::catalog::CATALOG;
+use crate::api::connection::stuck_offsets::drops_brokers;
 use crate::api::errors::told;
 use crate::api::schema::share::{Known, known};
 use crate::api::view::id;
@@ -57,6 +58,10 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
             return Ok(Reply::Last(refusal(ResponseError::RebootstrapRequired, version), Close::Rebootstrap));
         }
         Arc::make_mut(call.caller).software = Software::new(name, release);
+        let status = call.api.cluster.status();
+        if drops_brokers(call.caller, status.members.len()) {
+            call.api.stuck_offsets.greeted(call.caller, status.term);
+        }
         let levels = [
             (GROUP_VERSION, 1, 1),
             (SHARE_VERSION, 2, 2),

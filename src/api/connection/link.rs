@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use kafka_protocol::messages::ApiKey;
 use parking_lot::Mutex;
 
@@ -97,6 +98,17 @@ impl Link {
                 Some(upstream)
             }
         }
+    }
+
+    /// Returns whether the leader has closed this client's upstream, or is of a term before `term`. No response may be
+    /// outstanding.
+    pub(in crate::api) fn is_cut(&self, term: Term) -> bool {
+        let is_closed = |upstream: &Upstream| matches!(upstream.connected().now_or_never(), Some(Err(_)));
+        self.0
+            .lock()
+            .upstream
+            .as_ref()
+            .is_some_and(|(_, opened_in, upstream)| *opened_in != term || is_closed(upstream))
     }
 
     /// Returns whether this node may answer the request itself, which it may until the connection has an upstream.

@@ -164,10 +164,9 @@ impl Api {
         self.stuck_offsets.is_watched()
     }
 
-    /// Returns whether the client hangs until this connection is closed.
+    /// Returns whether the client may hang until this idle connection is closed. The caller must then close it.
     pub(crate) fn is_client_stuck(&self) -> bool {
-        let now = std::time::Instant::now();
-        self.stuck_offsets.is_stuck(now) || self.stuck_offsets.is_stuck_unused(&self.log, now)
+        self.stuck_offsets.gives_up(self, std::time::Instant::now())
     }
 
     /// Returns the limit of this connection's responses, for its socket to adjust.
@@ -216,5 +215,15 @@ impl Api {
         let node =
             Self { reader, refusals: Refusals::default(), cluster: self.cluster.for_connection(), ..self.clone() };
         Self { link, gaps, backlog, lockstep, reading, stuck_offsets, alive, share_sessions, login, throttle, ..node }
+    }
+}
+
+impl stuck_offsets::Surroundings for Api {
+    fn can_wake(&self) -> bool {
+        self.log.is_led() && self.log.read(|machine| !machine.transactions().is_empty())
+    }
+
+    fn is_relay_cut(&self) -> bool {
+        self.link.is_cut(self.cluster.status().term)
     }
 }

@@ -59,11 +59,12 @@ impl Api {
         if let Some(referring) = self.referring(caller, row) {
             return referring.route(caller, frame);
         }
+        self.stuck_offsets.note_request(caller, row.key, correlation_id, std::time::Instant::now());
         if let Some(closed) = self.turn_away(row) {
             return answer(0, closed);
         }
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {
-            return Ok(called);
+            return Ok(Called { reply: self.stuck_offsets.closing_late(row.key, called.reply), ..called });
         }
         if row.key == ApiKey::ApiVersions && !(row.min..=row.max).contains(&version) {
             return answer(0, cluster::api_versions::unsupported());
@@ -91,7 +92,6 @@ impl Api {
             (None, Some(client)) => self.watching_refusals(client, row.key, serve)?,
         };
         let reply = if row.key == ApiKey::ApiVersions { self.greet(caller, version, reply) } else { reply };
-        self.stuck_offsets.note_request(&self.log, caller, row.key);
-        answer(row.key.response_header_version(version), reply)
+        answer(row.key.response_header_version(version), self.stuck_offsets.closing_late(row.key, reply))
     }
 }

@@ -231,7 +231,7 @@ pub fn add_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(call.answer(Request::AddOffsetsToTxn(add), move |response| {
         let code = match response {
             Response::Done => {
-                stuck_offsets.added(&caller, producer_id, Instant::now());
+                stuck_offsets.added(caller.connection, producer_id, Instant::now());
                 0
             }
             Response::Refused(refusal) => errors::code(refusal, ApiKey::AddOffsetsToTxn, version, &caller),
@@ -250,7 +250,6 @@ pub fn end(call: Call<'_>) -> Result<Reply, Malformed> {
     if request.producer_id.0 == -1 && request.unknown_tagged_fields.contains_key(&ABORT_NEXT_COMMIT_TAG) {
         return Ok(abort_next_commit(&call, &request.transactional_id));
     }
-    call.api.stuck_offsets.went_on(request.producer_id.0);
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let end = EndTxn {
         version,
@@ -302,7 +301,6 @@ fn abort_next_commit(call: &Call<'_>, id: &str) -> Reply {
 pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     const API: ApiKey = ApiKey::TxnOffsetCommit;
     let request: TxnOffsetCommitRequest = call.decode("TxnOffsetCommit")?;
-    call.api.stuck_offsets.went_on(request.producer_id.0);
     let (version, caller) = (call.version, Arc::clone(call.caller));
     let named = request
         .topics
@@ -311,6 +309,9 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
     // Kafka checks the group id first, so an invalid one opens no transaction.
     let nameless = request.group_id.is_empty().then_some(Refusal::InvalidGroupId);
     let refusal = call.leadership_refusal().or(nameless);
+    if refusal.is_none() {
+        call.api.stuck_offsets.went_on(request.producer_id.0);
+    }
     let found = locate(&call, named);
     let written = request.topics.iter().flat_map(|topic| &topic.partitions);
     let offsets: Vec<OffsetWrite> = written

@@ -117,10 +117,21 @@ pub(crate) const HAS_JAVAS_ABORTABLE_ERRORS: Habit = Habit(&[Any(Java)]);
 // Closing a connection.
 
 /// Its producer can wait for a group's coordinator without a timeout, until one of its connections changes its state.
-/// The leader closes one.
+/// A node closes the one of its AddOffsetsToTxn.
 ///
 /// Test: `compat-tests/rust/wire/stuck_offsets.rs`
 pub(crate) const HANGS_BEFORE_ITS_OFFSETS: Habit = Habit(&[Any(Librdkafka)]);
+
+/// It drops a broker that Metadata no longer lists, even a coordinator that it waits for. That can begin such a hang
+/// on a connection that is gone, so a node of a cluster also watches the connections that it opens again.
+///
+/// Test: `compat-tests/pauses/test_workers.py`
+pub(crate) const DROPS_UNLISTED_BROKERS: Habit = Habit(&[Since(Librdkafka, [2, 10, 0])]);
+
+/// It also drops all brokers when none answers, so a single node watches those connections too.
+///
+/// Test: `compat-tests/pauses/test_workers.py`
+pub(crate) const DROPS_ALL_BROKERS: Habit = Habit(&[Since(Librdkafka, [2, 16, 0])]);
 
 /// After NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE for an OffsetFetch, its consumer reads no new partition until the
 /// next rebalance (`rd_kafka_handle_OffsetFetch`). It asks again after a lost connection, and so gets that instead.

@@ -163,8 +163,6 @@ pub(super) struct Transactions {
     cover: Cover,
     /// Present if this term has collected an earlier standby: the ids whose stages the log does not have yet.
     recovering: Option<BTreeSet<Arc<str>>>,
-    /// The ids whose transaction began in an earlier term, and that have sent at most its records since.
-    unheard: BTreeSet<Arc<str>>,
     /// The ids whose next commit gets the abortable error.
     rehearsals: BTreeSet<Arc<str>>,
     pub staging: StagingSettings,
@@ -193,7 +191,6 @@ impl Transactions {
     /// Drops an id's state, unless it is in use or has queued requests.
     pub fn forget_if_idle(&mut self, id: &str) {
         self.rehearsals.remove(id);
-        self.unheard.remove(id);
         if !self.is_in_use(id) && self.by_id.get(id).is_some_and(|transaction| transaction.queue.is_empty()) {
             self.drop_from_standby(id);
             self.by_id.remove(id);

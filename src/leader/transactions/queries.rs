@@ -39,11 +39,6 @@ impl Transactions {
         self.by_id.get(id).is_some_and(|transaction| transaction.live().is_some() || transaction.pending_end.is_some())
     }
 
-    /// Returns whether the producer of a transaction from an earlier term has sent at most its records since.
-    pub fn awaits_producers(&self) -> bool {
-        !self.unheard.is_empty()
-    }
-
     /// Returns whether the id has a stage, live or aborted.
     pub fn has_stage(&self, id: &str) -> bool {
         self.staged.contains(id)

@@ -44,11 +44,6 @@ impl TransactionHandler<'_> {
     /// Runs a request of a transactional producer, or queues it.
     pub fn transactional(&mut self, cx: &mut EventContext<'_>, caller: &Caller, token: Token, request: Request) {
         let Some(id) = request.transactional_id().cloned() else { unreachable!("dispatched as transactional") };
-        if self.transactions.awaits_producers()
-            && !matches!(request, Request::Produce(_) | Request::AddPartitionsToTxn(_))
-        {
-            self.transactions.unheard.remove(&id);
-        }
         if self.transactions.handover == HandoverState::HandedOver {
             return cx.reply(token, Response::Refused(Refusal::NotLeader));
         }

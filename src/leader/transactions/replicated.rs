@@ -116,9 +116,8 @@ impl StageHandler<'_> {
     /// Resumes the logged transactions when a term starts, each with its full timeout.
     pub fn recover_stages(&mut self, cx: &mut EventContext<'_>) {
         let machine = cx.machine;
-        for (id, stage) in machine.transactions().replicated_stages() {
+        for (id, _) in machine.transactions().replicated_stages() {
             self.recover(cx, &id.into());
-            self.transactions.unheard.extend((!stage.doomed).then(|| id.into()));
         }
     }
 

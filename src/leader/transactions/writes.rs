@@ -331,10 +331,6 @@ impl TransactionHandler<'_> {
             } else if self.transactions.stream.is_some() {
                 stage.streamed = Some(Box::default());
             }
-            // Its Add request went to an earlier leader.
-            if txn_caller.tv1 && txn_caller.class == Class::Produce {
-                self.transactions.unheard.insert(id.clone());
-            }
             let move_ms = self.transactions.move_ms(&stage).filter(|_| !lost);
             self.transactions.entry(id).stage = Some(Box::new(stage));
             self.transactions.list(id);

@@ -138,16 +138,6 @@ impl Log {
         }
     }
 
-    /// Returns whether this node serves a term that began in the last `within_ms`.
-    pub(crate) fn is_new_leader(&self, within_ms: u64) -> bool {
-        self.node.sequencer.is_new_leader(within_ms)
-    }
-
-    /// Returns whether the producer of a transaction from an earlier term has sent this leader at most its records.
-    pub(crate) fn awaits_producers(&self) -> bool {
-        self.node.sequencer.awaits_producers()
-    }
-
     /// Returns the node in maintenance, if any.
     pub fn maintenance(&self) -> Option<Maintenance> {
         let node_id = self.node.sequencer.maintenance()?;

@@ -96,17 +96,6 @@ impl Sequencer {
         false
     }
 
-    /// Returns whether this node serves a term that began in the last `within_ms`.
-    pub(in crate::log) fn is_new_leader(&self, within_ms: u64) -> bool {
-        let state = self.state.lock();
-        state.term.is_some() && !state.began.is_over(within_ms)
-    }
-
-    /// Returns whether the producer of a transaction from an earlier term has sent this leader at most its records.
-    pub(in crate::log) fn awaits_producers(&self) -> bool {
-        self.state.lock().leader.staging_handler().awaits_producers()
-    }
-
     /// Returns the standby that the start of this node's term waits for, if any.
     pub(in crate::log) fn due_collection(&self) -> Option<Collection> {
         let state = self.state.lock();

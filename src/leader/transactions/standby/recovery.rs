@@ -91,7 +91,6 @@ impl StageHandler<'_> {
             let has_batches = stage.entry_bytes > stage.offset_bytes;
             self.transactions.entry(&id).stage = Some(Box::new(stage));
             self.transactions.list(&id);
-            self.transactions.unheard.insert(id.clone());
             // The followers would refuse its step, and no entry behind that could commit, not even a deletion.
             if collected.lacks_space && has_batches {
                 self.abort_stage(cx, &id, AbortCause::DiskFull);
