@@ -22,7 +22,7 @@ fn handed_on(api: &Api, frame: &Frame) -> ProduceRequest {
     let mut request = None;
     let served = produce::serve(api, None, &OldRequest::of(frame).unwrap(), |new| {
         request = ProduceRequest::decode(&mut new.body().unwrap(), new.version).ok();
-        Ok(answered(None))
+        Ok(Reply::silent(true))
     });
     assert!(served.is_ok());
     request.unwrap()

@@ -59,6 +59,11 @@ impl Connection {
         self.handshake("PLAIN", false).then(|| self.send(format!("\0{user}\0{password}").as_bytes()))?
     }
 
+    fn ended(&self, is_idle: bool) -> Option<&'static str> {
+        let Fault::Login(_, why) = self.login.ended(&self.security, is_idle)? else { panic!("no fault of a login") };
+        Some(why)
+    }
+
     fn principal(&self) -> Option<String> {
         Some(self.login.admit(ApiKey::Produce, &self.security).ok()??.to_string())
     }
@@ -150,13 +155,13 @@ fn reauthentication_cannot_change_the_user_or_the_sasl_mechanism() {
 fn a_sasl_session_ends_when_it_expires_or_its_user_is_deleted() {
     let expired = Connection::new(Some(Duration::ZERO));
     assert!(expired.log_in("ann", "ann").is_some() && expired.log_in("ann", "ann").is_some(), "it may be renewed");
-    let ended = |is_idle| expired.login.ended(&expired.security, is_idle);
+    let ended = |is_idle| expired.ended(is_idle);
     assert_eq!((ended(false), ended(true), expired.principal()), (None, Some("the login has expired"), None));
 
     let mut replaced = Connection::new(None);
     assert!(replaced.log_in("ann", "ann").is_some() && replaced.principal().is_some());
     Arc::make_mut(&mut replaced.security).users["ann"].created = LogIndex(9);
-    assert_eq!(replaced.login.ended(&replaced.security, false), Some("the user was deleted"));
+    assert_eq!(replaced.ended(false), Some("the user was deleted"));
     assert_eq!(replaced.principal(), None);
 }
 
@@ -164,7 +169,7 @@ fn a_sasl_session_ends_when_it_expires_or_its_user_is_deleted() {
 fn a_renewal_outlasts_the_expiry_by_a_bounded_time_and_admits_no_other_request() {
     let renewing = Connection::new(Some(Duration::ZERO));
     assert!(renewing.log_in("ann", "ann").is_some() && renewing.handshake("PLAIN", false));
-    let ended = || renewing.login.ended(&renewing.security, true);
+    let ended = || renewing.ended(true);
     assert_eq!(ended(), None);
     renewing.login.state.lock().session.as_mut().unwrap().ends = Some(Instant::now() - RENEWAL_GRACE);
     assert_eq!(ended(), Some("the login has expired"));
@@ -172,7 +177,7 @@ fn a_renewal_outlasts_the_expiry_by_a_bounded_time_and_admits_no_other_request()
     let impatient = Connection::new(Some(Duration::ZERO));
     assert!(impatient.log_in("ann", "ann").is_some() && impatient.handshake("PLAIN", false));
     assert_eq!(impatient.principal(), None);
-    assert_eq!(impatient.login.ended(&impatient.security, true), Some("the login failed"));
+    assert_eq!(impatient.ended(true), Some("the login failed"));
 }
 
 #[test]
