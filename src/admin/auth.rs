@@ -1,4 +1,4 @@
-//! Keeps out of the admin port whom [`Ports`] does not admit. A client proves its principal by a certificate or by HTTP Basic.
+//! Keeps out of the admin port whom [`Ports`] does not admit. A client logs in by a certificate or by HTTP Basic.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

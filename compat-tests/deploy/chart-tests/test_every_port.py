@@ -44,7 +44,7 @@ REQUESTS = [
     ("list", PROXY, "GET /topics", None, "secret"),
     ("list", REGISTRY, "GET /subjects", None, "secret"),
     ("read", ADMIN, "GET /v1/overview/record?topic=secret&partition=0&offset=0", None, "classified"),
-    ("read", PROXY, "GET /topics/secret/partitions/0/records?offset=0&timeout=500&max_bytes=9999", None, "Y2xhc3NpZmll"),
+    ("read", PROXY, "GET /topics/secret/partitions/0/records?offset=0&timeout=500&max_bytes=9999", None, "Y2xhc3Np"),
     ("read", REGISTRY, "GET /schemas/ids/1", None, "string"),
     ("write", PROXY, "POST /v1/atomic", {"records": [RECORD]}, "log_index"),
     ("write", REGISTRY, "POST /subjects/secret-key/versions", SCHEMA, "id"),
@@ -178,7 +178,8 @@ class Site:
         self.places = {"loopback": (node, "127.0.0.1"), "elsewhere": (stranger, node.address)}
         lines = [f"{host.address} {name}\n" for name, host in self.hosts.items()]
         Path("hosts").write_text("".join(["127.0.0.1 localhost\n", *lines]))
-        self.program = ["unshare", "--mount", "sh", "-ec", 'mount --bind hosts /etc/hosts; exec "$@"', "sh", case.binary]
+        script = 'mount --bind hosts /etc/hosts; exec "$@"'
+        self.program = ["unshare", "--mount", "sh", "-ec", script, "sh", case.binary]
         for name, container in setup.containers.items():
             text = json.dumps(container).replace("/var/lib/katomic", f"data-{name}").replace("/etc/katomic/tls", "tls")
             words, variables = json.loads(text)

@@ -21,10 +21,10 @@ const STRANGER: &str = "the Kafka listeners restrict clients from other machines
     password of a superuser. List one in super.users, and create it with RP_BOOTSTRAP_USER or over the node's loopback \
     address. katomic.unsecured.ports=admin opens this port to everyone";
 const NEEDS_LOGIN: &str = "this listener needs a login";
-const FOREIGN_HOST: &str = "without a login, use an IP address or one of the node's own names, or add this host name to \
-    katomic.page.hosts";
-const ALONE: &str = "this secured node is the only member, so its default peer port is closed. To add nodes, restart it \
-    with --rpc-addr, and protect that port with katomic.rpc.tls=require";
+const FOREIGN_HOST: &str = "without a login, use an IP address or one of the node's own names, or add this host name \
+    to katomic.page.hosts";
+const ALONE: &str = "this secured node is the only member, so its default peer port is closed. To add nodes, restart \
+    it with --rpc-addr, and protect that port with katomic.rpc.tls=require";
 
 /// What a caller asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -39,9 +39,9 @@ pub(in super::super) fn check(from: Reader<'_>, config: &Config, node: &Security
         && node.is_peer_port_open(config)
         && !node.unsecured.contains(RPC)
     {
-        let address = &config.rpc_addr;
+        let at = &config.rpc_addr;
         let expected = format!(
-            "a list with {RPC}, or else set katomic.rpc.tls=require: anyone who reaches {address} can get around the ACLs"
+            "a list with {RPC}, or else set katomic.rpc.tls=require: anyone who reaches {at} can get around the ACLs"
         );
         from.refuse(UNSECURED_PORTS, &expected);
     }
