@@ -99,7 +99,14 @@ class Release:
 
     def leader(self, asked: int = 0) -> int:
         path = "partitions/redpanda/controller/0"
-        until("there is a leader", lambda: self.admin(asked, "GET", path)["leader_id"] >= 0)
+
+        def has_leader() -> bool:
+            # Without one, a secured node cannot check the login.
+            with tolerating("has no leader"):
+                return bool(self.admin(asked, "GET", path)["leader_id"] >= 0)
+            return False
+
+        until("there is a leader", has_leader)
         leader = self.admin(asked, "GET", path)["leader_id"]
         return next(pod for pod in range(len(self.pods)) if self.node_id(pod) == leader)
 
