@@ -1,3 +1,4 @@
+import java.io.IOException;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
@@ -9,7 +10,10 @@ import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
-/** Application BOOTSTRAP NAME default|short: does what application.py does, with the Java client. */
+/**
+ * Application BOOTSTRAP NAME FORM: does what application.py does, with the Java client. If FORM begins with
+ * `new-protocol`, the consumer uses the group protocol of KIP-848.
+ */
 public class Application {
     private static final int PARTITIONS = 3;
     private static final Map<String, Object> SHORT = Map.of(
@@ -82,14 +86,25 @@ public class Application {
         }
     }
 
-    public static void main(String[] args) {
+    public static void main(String[] args) throws IOException {
         var settings = new HashMap<>(args[2].equals("short") ? SHORT : Map.of());
         settings.put("bootstrap.servers", args[0]);
+        if (System.getenv("COMPAT_SASL_USER") instanceof String user) {
+            var login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"%s\" password=\"%s\";";
+            settings.putAll(Map.of("security.protocol", "SASL_PLAINTEXT", "sasl.mechanism", "PLAIN"));
+            settings.put("sasl.jaas.config", login.formatted(user, System.getenv("COMPAT_SASL_PASSWORD")));
+        }
         // Loading the client's classes is no part of a pause.
         producer(settings).close(Duration.ZERO);
+        report("loaded");
+        System.in.readAllBytes();
         report("started");
         new Thread(() -> plain(new HashMap<>(settings), args[1])).start();
         new Thread(() -> transactional(new HashMap<>(settings), args[1])).start();
-        consume(new HashMap<>(settings), args[1]);
+        var consuming = new HashMap<>(settings);
+        if (args[2].startsWith("new-protocol")) {
+            consuming.put("group.protocol", "consumer");
+        }
+        consume(consuming, args[1]);
     }
 }

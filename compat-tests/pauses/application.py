@@ -1,11 +1,16 @@
 """A plain producer, a transactional producer and a group consumer, each of which prints its progress.
 
-usage: application.py BOOTSTRAP NAME default|short
-       application.py BOOTSTRAP TOPIC stored
+usage: application.py BOOTSTRAP NAME FORM
+       application.py BOOTSTRAP TOPIC,... stored
 
 Every 50 ms, the producers write the next number to NAME-plain, and to two partitions of NAME-transactional. The
 consumer reads `feed`. A line is `MILLISECONDS ROLE PARTITION VALUE`, or `MILLISECONDS failed ROLE REASON`.
-`short` takes the timeouts of docs/failover.md. `stored` prints the committed values of a topic.
+In the applications of some libraries, `MILLISECONDS died ROLE REASON` says that a plain producer or a consumer could
+not be started, or that its library has given it up.
+
+The application prints `loaded`, and starts at the end of its input. It logs in with PLAIN if COMPAT_SASL_USER and
+COMPAT_SASL_PASSWORD are set. The form `short` takes the timeouts of docs/failover.md, and any other the defaults.
+`stored` prints the committed values of topics.
 """
 
 import itertools
@@ -66,26 +71,31 @@ def consume(settings: dict[str, Any], name: str) -> None:
             report("consumer", record.partition(), (record.value() or b"").decode())
 
 
-def stored(settings: dict[str, Any], topic: str) -> None:
+def stored(settings: dict[str, Any], topics: list[str]) -> None:
     consumer = Consumer({**settings, "group.id": "check", "enable.partition.eof": True, "enable.auto.commit": False})
-    consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in range(PARTITIONS)])
-    ended: set[int | None] = set()
-    while len(ended) < PARTITIONS:
+    consumer.assign([TopicPartition(*it, OFFSET_BEGINNING) for it in itertools.product(topics, range(PARTITIONS))])
+    ended: set[object] = set()
+    while len(ended) < len(topics) * PARTITIONS:
         record = consumer.poll(120)
-        assert record is not None, f"no end of {topic}"
+        assert record is not None, f"no end of {topics}"
         if error := record.error():
             assert error.code() == KafkaError._PARTITION_EOF, error
-            ended.add(record.partition())
+            ended.add((record.topic(), record.partition()))
         else:
-            print(record.partition(), (record.value() or b"").decode())
+            print(record.topic(), record.partition(), (record.value() or b"").decode())
 
 
 if __name__ == "__main__":
     bootstrap, name, form = sys.argv[1:]
-    common = {"bootstrap.servers": bootstrap, **({} if form == "default" else SHORT)}
+    common = {"bootstrap.servers": bootstrap, **(SHORT if form in ("short", "stored") else {})}
+    if user := os.getenv("COMPAT_SASL_USER"):
+        common |= {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": user}
+        common |= {"sasl.password": os.environ["COMPAT_SASL_PASSWORD"]}
     if form == "stored":
-        stored(common, name)
+        stored(common, name.split(","))
     else:
+        report("loaded")
+        sys.stdin.read()
         report("started")
         for role in plain, transactional, consume:
             threading.Thread(target=role, args=(common, name)).start()

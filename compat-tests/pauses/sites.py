@@ -6,7 +6,7 @@ import signal
 from collections.abc import Sequence
 from pathlib import Path
 
-from applications import LIBRARIES, PARTITIONS, Application, Feed, await_progress, topics
+from applications import LIBRARIES, PARTITIONS, Application, Feed, await_progress, end_and_check, topics
 from harness import COMPAT, ROOT, Case, Node, attempt, run
 from harness.kafka import networked_kafka
 from harness.network import Host, Network
@@ -29,8 +29,8 @@ class Site:
         case.callback(self.thaw)
 
     def open(self, addresses: str) -> None:
-        create = "topic", "create", *topics(self.forms), f"--partitions={PARTITIONS}", "--bootstrap", addresses
-        run(*self.prefix, self.case.binary, *create)
+        create = "topic", "create", *topics(LIBRARIES, self.forms), f"--partitions={PARTITIONS}"
+        run(*self.prefix, self.case.binary, *create, "--bootstrap", addresses)
         self.bootstrap, self.feed = addresses, Feed(self.case, addresses)
 
     def start_applications(self) -> None:
@@ -70,8 +70,9 @@ class Site:
     def check_records(self) -> None:
         self.feed.stop()
         self.heal()
-        for application in self.applications:
-            application.check_records(self.feed.acknowledged)
+        fed = self.feed.acknowledged
+        self.case.wait("the consumers to read all", lambda: all(it.has_read(fed) for it in self.applications))
+        end_and_check(self.applications, self.clients, self.prefix, self.bootstrap)
 
 
 class Kafka(Site):
@@ -110,10 +111,16 @@ class Katomic(Site):
         return sum(it.metric(r"katomic_clients_sent_away_total\S*") for it in self.cluster.nodes if it.is_up)
 
 
+def hang_library(case: Case) -> Path:
+    """With it in LD_PRELOAD, a node's disk hangs while there is a file like its directory, but ending in `.hang`."""
+    library = case.home / "hang.so"
+    run("cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, COMPAT / "rust/wire/harness/hang.c")
+    return library
+
+
 class WithDisksThatHang(Katomic):
     def prepare(self) -> None:
-        library = self.case.home / "hang.so"
-        run("cc", "-std=gnu23", "-shared", "-fPIC", "-o", library, COMPAT / "rust/wire/harness/hang.c")
+        library = hang_library(self.case)
         for node in self.cluster.nodes:
             node.variables["LD_PRELOAD"] = str(library)
 

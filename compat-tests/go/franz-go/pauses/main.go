@@ -1,9 +1,10 @@
-// pauses BOOTSTRAP NAME default|short: does what compat-tests/pauses/application.py does, with franz-go.
+// pauses BOOTSTRAP NAME FORM: does what compat-tests/pauses/application.py does, with franz-go.
 package main
 
 import (
 	"context"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	plainlogin "github.com/twmb/franz-go/pkg/sasl/plain"
 )
 
 const (
@@ -30,6 +32,9 @@ func connect(options ...kgo.Opt) *kgo.Client {
 	if os.Args[3] == "short" {
 		options = append(options, kgo.RequestTimeoutOverhead(2*time.Second), kgo.ProduceRequestTimeout(3*time.Second),
 			kgo.DialTimeout(time.Second), kgo.MetadataMinAge(500*time.Millisecond), kgo.MetadataMaxAge(5*time.Second))
+	}
+	if user := os.Getenv("COMPAT_SASL_USER"); user != "" {
+		options = append(options, kgo.SASL(plainlogin.Auth{User: user, Pass: os.Getenv("COMPAT_SASL_PASSWORD")}.AsMechanism()))
 	}
 	client, err := kgo.NewClient(options...)
 	if err != nil {
@@ -82,6 +87,8 @@ func transactional(name string) {
 }
 
 func main() {
+	report("loaded")
+	io.Copy(io.Discard, os.Stdin)
 	report("started")
 	go plain(os.Args[2])
 	go transactional(os.Args[2])
