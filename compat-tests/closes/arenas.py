@@ -1,14 +1,15 @@
 """Katomic or Apache Kafka, with the applications of six libraries, and what a fault can do to either."""
 
+import functools
 import os
 import re
 import signal
-import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from applications import FURTHER_LIBRARIES, LIBRARIES, PARTITIONS, Application, Feed, topics
+from confluent_kafka import ConsumerGroupTopicPartitions
 from confluent_kafka.admin import AdminClient, NewTopic
 from harness import Case, Node, page
 from harness.kafka import networked_kafka
@@ -61,6 +62,8 @@ class Arena(Site):
     def __init__(self, case: Case, setup: Setup) -> None:
         super().__init__(case, ())
         self.setup = setup
+        # How many records the feed had written when the fault ended.
+        self.fed_by_end = 0
 
     def secured(self, place: int) -> str:
         return f"{endpoint(self.addresses[place])[0]}:{LOGIN_PORT}"
@@ -68,11 +71,8 @@ class Arena(Site):
     def dialled(self, place: int) -> str:
         return self.secured(place) if self.setup.clients_log_in else self.addresses[place]
 
-    def admin(self) -> AdminClient:
-        return AdminClient({"bootstrap.servers": ",".join(self.addresses), "log_level": 0})
-
     def create(self, new: list[NewTopic]) -> None:
-        admin = self.admin()
+        admin = AdminClient({"bootstrap.servers": ",".join(self.addresses), "log_level": 0})
         for creation in admin.create_topics(new, request_timeout=60).values():
             creation.result()
 
@@ -84,7 +84,9 @@ class Arena(Site):
             self.prefix = ["env", f"COMPAT_SASL_USER={USER}", f"COMPAT_SASL_PASSWORD={PASSWORD}"]
         self.bootstrap, self.feed = self.entrance(dialled), Feed(self.case, ",".join(self.addresses))
         for library, form in self.setup.applications():
-            self.applications.append(Application(self.clients, self.prefix, self.bootstrap, library, form, form in HELD))
+            self.applications.append(
+                Application(self.clients, self.prefix, self.bootstrap, library, form, form in HELD)
+            )
         self.case.wait("the applications to load", lambda: all(it.events("loaded") for it in self.applications))
 
     def entrance(self, dialled: list[str]) -> str:
@@ -125,7 +127,9 @@ class KafkaArena(Arena):
             host = f"{SUBNET}.{len(self.network.hosts) + 1}"
             both = f"PLAINTEXT://{host}:19092,SECURED://{host}:{LOGIN_PORT}"
             settings += [f"listeners={both},CONTROLLER://{host}:20092", f"advertised.listeners={both}"]
-            settings += ["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURED:SASL_PLAINTEXT"]
+            settings += [
+                "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SECURED:SASL_PLAINTEXT"
+            ]
         addresses, self.pids = networked_kafka(self.network, setup.nodes, settings)
         self.addresses, replicas = addresses.split(","), list(range(1, setup.nodes + 1))
         counts = dict.fromkeys(setup.topics(), PARTITIONS) | {"__consumer_offsets": 6, "__transaction_state": 6}
@@ -145,7 +149,7 @@ class KatomicArena(Arena):
         settings = [*setup.broker_settings(), *(["katomic.proxy=true"] if setup.proxy else [])]
         self.cluster = self.network.cluster(setup.nodes, settings, name="data")
         self.nodes, self.addresses = self.cluster.nodes, self.cluster.bootstrap.split(",")
-        variables = {"LD_PRELOAD": str(hang_library(case)), "KATOMIC_LOG": "info,katomic::api::close=debug"}
+        variables = {"LD_PRELOAD": str(hang_library(case)), "KATOMIC_LOG": "info,katomic::net=debug"}
         for place, node in enumerate(self.nodes):
             node.variables |= variables
             if setup.logins:
@@ -180,9 +184,18 @@ class KatomicArena(Arena):
         return sum((counted(it) - self.before[it][0] for it in self.nodes if it.is_up), Counter())
 
     def await_closes(self, *reasons: str) -> None:
-        if os.getenv("OLD"):
-            return time.sleep(int(os.environ["OLD"]))
         self.case.wait(f"closes for {', '.join(reasons)}", lambda: set(reasons) <= set(self.closes()), 0.5)
+
+    def await_commits(self, groups: Sequence[str], records: int) -> None:
+        """A consumer that has lost its coordinator for good still reads for a while."""
+        admin = AdminClient({"bootstrap.servers": self.addresses[self.leader()], "log_level": 0})
+
+        def has_committed(group: str) -> bool:
+            offsets = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result()
+            return bool(sum(it.offset for it in offsets.topic_partitions) > records)
+
+        for group in groups:
+            self.case.wait(f"{group} to commit", functools.partial(has_committed, group))
 
     def logged_closes(self) -> dict[str, Counter[str]]:
         """Returns for each reason how many connections of each library the logs name."""

@@ -5,6 +5,7 @@ One that takes an `Arena` can be played on Apache Kafka too.
 
 import contextlib
 import itertools
+import shutil
 import socket
 import struct
 import threading
@@ -20,6 +21,7 @@ from harness.batches import batch_of_one
 from harness.wire import Connection
 from interposer import (
     API_VERSIONS,
+    CONSUMER_GROUP_HEARTBEAT,
     OFFSET_FETCH,
     PRODUCE,
     SASL_AUTHENTICATE,
@@ -69,6 +71,21 @@ def leaders_address_is_stale(arena: Arena) -> None:
     arena.relay.mend()
 
 
+def leaders_address_turns_stale_at_a_heartbeat(arena: Arena) -> None:
+    """A consumer with the new group protocol may otherwise not need its coordinator in those seconds."""
+    is_sent = threading.Event()
+
+    def losing(_: Link, request: Request) -> bytes:
+        if request.key == CONSUMER_GROUP_HEARTBEAT and request.library == "java" and not is_sent.is_set():
+            is_sent.set()
+            return b""
+        return request.intact()
+
+    arena.relay.tamper = losing
+    arena.case.wait("a heartbeat", is_sent.is_set, 0.01)
+    leaders_address_is_stale(arena)
+
+
 def leaders_disk_hangs(arena: KatomicArena) -> None:
     """It stays hung."""
     arena.spare(leader := arena.leader())
@@ -87,17 +104,22 @@ def leader_removed(arena: KatomicArena) -> None:
     arena.release()
 
 
-def leader_restarts_slowly(arena: KatomicArena) -> None:
+def leader_stopped(arena: KatomicArena) -> None:
+    node = arena.nodes[arena.leader()]
+    arena.release()
+    expect("the exit code", node.stop(), 0)
+
+
+def leader_restarts_and_cannot_serve(arena: KatomicArena) -> None:
+    """After a crash, its directory is empty, and it reaches no other node. It stays so, as in a long replay."""
     arena.spare(leader := arena.leader())
-    expect("the exit code", arena.nodes[leader].stop(), 0)
-    flag = Path(f"{arena.nodes[leader].directory}.hang")
-    flag.touch()
+    arena.kill(leader)
+    shutil.rmtree(arena.nodes[leader].directory)
+    arena.cut_off(arena.network.node_hosts[leader])
     arena.restart(leader)
     time.sleep(2)
     arena.release()
-    time.sleep(6)
-    flag.unlink()
-    arena.nodes[leader].ready()
+    time.sleep(4)
 
 
 def leader_returns_far_behind(arena: KatomicArena) -> None:
@@ -165,7 +187,9 @@ def leader_killed(arena: Arena) -> None:
 
 def requests_are_damaged(arena: Arena) -> None:
     leader = arena.dialled(arena.leader())
-    arena.relay.tamper = in_turns(leader, lambda _, it: it.with_a_negative_length(), lambda _, it: it.of_an_unknown_api())
+    arena.relay.tamper = in_turns(
+        leader, lambda _, it: it.with_a_negative_length(), lambda _, it: it.of_an_unknown_api()
+    )
     arena.release()
     time.sleep(2)
     arena.relay.tamper = lambda _, it: it.failing_without_acks() if it.key == PRODUCE else it.intact()

@@ -14,6 +14,7 @@ from collections.abc import Callable, Sequence
 from harness.network import Host
 
 PRODUCE, OFFSET_FETCH, API_VERSIONS, TXN_OFFSET_COMMIT, SASL_AUTHENTICATE = 0, 9, 18, 28, 36
+CONSUMER_GROUP_HEARTBEAT = 68
 FLEXIBLE_PRODUCE = 9
 # How the libraries' default client ids begin. Java's begin with the client's kind.
 CLIENT_IDS = {

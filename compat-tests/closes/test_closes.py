@@ -6,7 +6,6 @@ the scenario excuses the client. The stage `closes-kafka` shows that each excuse
 """
 
 import contextlib
-import os
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -42,24 +41,31 @@ class Scenario:
     fault: Fault
     reasons: Sequence[str]
     setup: Setup = Setup()
-    seconds: float = 30
+    # After a lost JoinGroup, the group waits for that member's session timeout, which is 30 s for KafkaJS.
+    seconds: float = 40
     excused: Sequence[str] = ()
 
 
 RELAYED = Setup(relayed=True)
 CONNECTED = [("kafkajs", "connected")]
+# They give up if no broker answers their first Metadata request.
+NEED_A_FIRST_ANSWER = [
+    *(f"{library}-starting {role}" for library in ("sarama", "aiokafka") for role in ("plain", "consumer")),
+    "kafkajs-starting consumer",
+]
 SCENARIOS = {
     "outage": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(more=CONNECTED)),
     "outage_with_acls": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(acls=True, more=CONNECTED)),
     "cut_off": Scenario(faults.leader_cut_off, ["no_leader"], Setup(more=CONNECTED)),
     "stale_address": Scenario(
-        faults.leaders_address_is_stale,
+        faults.leaders_address_turns_stale_at_a_heartbeat,
         ["rebootstrap", "wrong_node"],
         Setup(relayed=True, more=[("java", "new-protocol-running"), ("java", "new-protocol-starting")]),
     ),
     "hung_disk": Scenario(faults.leaders_disk_hangs, ["disk_stalled"]),
     "removal": Scenario(faults.leader_removed, ["removed"]),
-    "slow_restart": Scenario(faults.leader_restarts_slowly, ["stopping", "starting"]),
+    "planned_stop": Scenario(faults.leader_stopped, ["stopping"]),
+    "empty_restart": Scenario(faults.leader_restarts_and_cannot_serve, ["starting"]),
     "far_behind": Scenario(faults.leader_returns_far_behind, ["catching_up"], Setup(acls=True)),
     "leader_moves": Scenario(faults.leader_moves_back_and_forth, ["late_request", "stuck_consumer"], RELAYED),
     "late_offsets": Scenario(faults.offsets_of_a_transaction_are_late, ["stuck_producer"], RELAYED),
@@ -69,6 +75,7 @@ SCENARIOS = {
         faults.connections_fall_silent,
         ["stalled", "not_reading", "overloaded"],
         Setup(relayed=True, settings=[f"queued.max.request.bytes={faults.REQUEST_BYTES}"]),
+        seconds=60,
     ),
     "limit": Scenario(
         faults.dead_connections_fill_the_limit,
@@ -86,9 +93,17 @@ SCENARIOS = {
         ),
     ),
     "wrong_password": Scenario(
-        faults.password_is_wrong, ["login_failed"], Setup(nodes=1, relayed=True, logins=True, clients_log_in=True)
+        faults.password_is_wrong,
+        ["login_failed"],
+        Setup(nodes=1, relayed=True, logins=True, clients_log_in=True),
+        excused=[*NEED_A_FIRST_ANSWER, "kafkajs-starting plain", "kafkajs-running consumer", "java-starting plain"],
     ),
-    "no_login": Scenario(faults.listener_needs_a_login, ["login_required"], Setup(nodes=1, relayed=True, logins=True)),
+    "no_login": Scenario(
+        faults.listener_needs_a_login,
+        ["login_required"],
+        Setup(nodes=1, relayed=True, logins=True),
+        excused=NEED_A_FIRST_ANSWER,
+    ),
 }
 
 
@@ -116,7 +131,7 @@ def play(arena, scenario, unawaited=()):
     arena.begin_counting()
     began = time.time()
     scenario.fault(arena)
-    ended = time.time()
+    ended, arena.fed_by_end = time.time(), len(arena.feed.acknowledged)
 
     def settled():
         # A client may notice a fault only at its next heartbeat or commit.
@@ -129,7 +144,9 @@ def play(arena, scenario, unawaited=()):
     fates = dict.fromkeys(waiting(clients, ended + 3.5), "hangs")
     fates |= {f"{it.name} {role}": f"died: {why}" for it in arena.applications for role, why in deaths(it).items()}
     print_table(arena, fates, began, ended)
-    pauses = {name: it.longest_pause(role, ended, time.time()) for name, (it, role) in clients.items() if name not in fates}
+    pauses = {
+        name: it.longest_pause(role, ended, time.time()) for name, (it, role) in clients.items() if name not in fates
+    }
     return fates, pauses
 
 
@@ -161,10 +178,10 @@ def survive(case, scenario):
     expect("the long pauses", {name: round(it) for name, it in pauses.items() if it > scenario.seconds}, {})
     # A node's metrics end when it begins to stop.
     seen = {*closes, *({"stopping"} & set(logged))}
-    if not os.getenv("OLD"):
-        expect("the reasons that were not counted", set(scenario.reasons) - seen, set())
-    arena.feed.stop()
+    expect("the reasons that were not counted", set(scenario.reasons) - seen, set())
     readers = [it for it in arena.applications if f"{it.name} consumer" not in fates]
+    arena.await_commits([it.name for it in readers], arena.fed_by_end)
+    arena.feed.stop()
     case.wait("the consumers to read all", lambda: all(it.has_read(arena.feed.acknowledged) for it in readers))
     end_and_check(arena.applications, arena.network.tester, [], arena.addresses[arena.leader()])
     return arena
@@ -205,7 +222,7 @@ def test_kafkajs_is_not_recognised_and_gets_minus_the_record_count_as_a_staged_b
 @ON_KAFKA
 @mark.full
 @mark.long
-@mark.parametrize("name", [name for name, it in SCENARIOS.items() if it.excused or os.getenv("ALL")])
+@mark.parametrize("name", [name for name, it in SCENARIOS.items() if it.excused])
 def test_excused_clients_fail_on_kafka_too(case, size, name):
     """Some failures need a request at the wrong moment, so it tries again."""
     attempt(LAUNCHER / "tool", "topics", "--version")

@@ -116,8 +116,7 @@ class Application:
         return [sorted(at for (place, _), at in firsts.items() if place == str(it)) for it in partitions]
 
     def has_gone_on(self, role: str, since: float) -> bool:
-        recent = {place for at, place, _ in self.events(role) if at > since}
-        return len(recent) == (PARTITIONS if role == "consumer" else 1)
+        return all(times and times[-1] > since for times in self.streams(role))
 
     def has_read(self, fed: Sequence[str]) -> bool:
         return {it[2] for it in self.events("consumer")} >= set(fed)
