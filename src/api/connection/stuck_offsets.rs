@@ -91,7 +91,7 @@ struct Own {
 /// Why a producer may be waiting on a connection.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
-    /// It has sent AddOffsetsToTxn, which this node has not accepted. If a proxy has passed that on, the leader decides.
+    /// It has sent AddOffsetsToTxn, which this node has not accepted. Behind a proxy, the leader decides.
     Asked,
     /// This node has accepted that request.
     Added { producer_id: i64, connection: ConnectionId, since: Instant },

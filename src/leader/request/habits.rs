@@ -67,7 +67,8 @@ pub(crate) const FRAMEWORK_BY_TRANSACTIONAL_ID: Habit = Habit(&[CONNECT_LEADER, 
 /// It adds nothing to a transaction once it has sent the commit. So its Add requests are acknowledged before they are
 /// logged, and any later one lifts the fence of a restartable id.
 ///
-/// Test: `src/leader/scripts/restartable/librdkafka_is_fenced_after_a_crash_only_until_it_shows_a_later_transaction.txt`
+/// Test:
+/// `src/leader/scripts/restartable/librdkafka_is_fenced_after_a_crash_only_until_it_shows_a_later_transaction.txt`
 /// Test: `src/leader/scripts/rounds/a_logged_tv1_transaction_takes_three_replication_rounds.txt`
 pub(crate) const ADDS_NOTHING_AFTER_COMMIT: Habit = Habit(&[LIBRDKAFKA_2]);
 
@@ -156,11 +157,13 @@ pub(crate) const REPORTS_NO_LEADER: Habit = Habit(&[Any(KatomicCommand)]);
 /// Test: `a_node_that_cannot_authorize_tells_franz_go_at_api_versions` in `compat-tests/rust/wire/closes.rs`
 pub(crate) const KEEPS_COORDINATOR_AFTER_A_CLOSE: Habit = Habit(&[Any(FranzGo)]);
 
-/// It gives up if Metadata or FindCoordinator ends in a close: at its start, and KafkaJS's consumer at any time. KafkaJS
-/// also keeps asking a node that accepts connections. So it is referred to the other nodes instead. KafkaJS and
+/// It gives up if Metadata or FindCoordinator ends in a close: at its start, and KafkaJS's consumer at any time.
+/// KafkaJS also keeps asking a node that accepts connections. So it is referred to the other nodes instead. KafkaJS and
 /// aiokafka send no name.
 ///
-/// Test: `a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes` in `compat-tests/rust/wire/closes.rs`
+/// Test: `a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes` in
+/// `compat-tests/rust/wire/closes.rs`
+/// Test: `compat-tests/closes/test_closes.py`
 pub(crate) const GIVES_UP_AFTER_A_CLOSE: Habit = Habit(&[Any(Unnamed), Any(Sarama)]);
 
 // Reads from followers.
