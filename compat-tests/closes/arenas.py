@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from applications import FURTHER_LIBRARIES, LIBRARIES, PARTITIONS, Application, Feed, topics
-from confluent_kafka import ConsumerGroupTopicPartitions
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness import Case, Node, page
+from harness import Case, Node, page, until
 from harness.kafka import networked_kafka
 from harness.network import SUBNET
 from interposer import Interposer, endpoint, library_of
@@ -195,7 +195,9 @@ class KatomicArena(Arena):
             return bool(sum(it.offset for it in offsets.topic_partitions) > records)
 
         for group in groups:
-            self.case.wait(f"{group} to commit", functools.partial(has_committed, group))
+            # librdkafka's admin client does not repeat a request whose connection was closed.
+            probe = functools.partial(has_committed, group)
+            until(f"{group} to commit", probe, self.case.patience, 0.2, ignore=(KafkaException,))
 
     def logged_closes(self) -> dict[str, Counter[str]]:
         """Returns for each reason how many connections of each library the logs name."""

@@ -119,7 +119,7 @@ def deaths(application):
 
 
 def play(arena, scenario, unawaited=()):
-    """Prints the table. Returns what became of the clients that have not gone on, and the others' pauses after the fault."""
+    """Prints the table. Returns the fates of the clients that have failed, and the others' pauses after the fault."""
     arena.start_applications()
     clients = {f"{it.name} {role}": (it, role) for it in arena.applications for role in ROLES}
 
