@@ -55,7 +55,10 @@ NEED_A_FIRST_ANSWER = [
 ]
 SCENARIOS = {
     "outage": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(more=CONNECTED)),
-    "outage_with_acls": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(acls=True, more=CONNECTED)),
+    "secured_outage": Scenario(
+        faults.nodes_lose_each_other, ["no_leader"], Setup(logins=True, clients_log_in=True, acls=True, more=CONNECTED)
+    ),
+    "proxied_outage": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(proxy=True, more=CONNECTED)),
     "cut_off": Scenario(faults.leader_cut_off, ["no_leader"], Setup(more=CONNECTED)),
     "stale_address": Scenario(
         faults.leaders_address_turns_stale_at_a_heartbeat,
