@@ -23,6 +23,7 @@ fn closes(cluster: &Cluster, node: usize, reason: &str) -> f64 {
 
 /// Kills two nodes, and returns the third once it sends its clients away.
 fn left_alone(cluster: &mut Cluster) -> usize {
+    cluster.await_applied();
     let left = cluster.await_leader() % 3 + 1;
     (1..=3).filter(|node| *node != left).for_each(|node| cluster.kill(node));
     until("it has no leader", || cluster.node(left).log().contains("reaches no leader and no majority"));
@@ -81,6 +82,20 @@ fn a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes() {
         }
         assert!(connect().introduced("other").ask(&find, 2).is_none());
     }
+}
+
+#[test]
+fn a_proxy_without_a_leader_names_itself_and_closes_at_the_next_other_request() {
+    let Some(mut cluster) = Cluster::start(&["katomic.proxy=true"]) else { return };
+    let topic = cluster.topic_by(1);
+    let left = left_alone(&mut cluster);
+    let first = cluster.metadata(left, Some(&topic)).expect("an answer").topics.remove(0).partitions.remove(0);
+    assert_eq!((first.error_code, first.leader_id.0), (0, left as i32));
+    let mut client = cluster.connect(left).unwrap();
+    let found = client.ask(&m::FindCoordinatorRequest::default().with_key(text("g")), 2).expect("an answer");
+    assert_eq!((found.error_code, found.node_id.0), (0, left as i32));
+    client.send(&m::HeartbeatRequest::default().with_group_id(m::GroupId(text("g"))), 4);
+    assert!(client.is_reset());
 }
 
 #[test]

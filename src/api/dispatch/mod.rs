@@ -60,7 +60,7 @@ impl Api {
             return referring.route(caller, frame);
         }
         self.stuck_offsets.note_request(caller, row.key, correlation_id, std::time::Instant::now());
-        if let Some(closed) = self.turn_away(row) {
+        if let Some(closed) = self.turn_away(caller, row) {
             return answer(0, closed);
         }
         if let Some(called) = forward::proxy::pass_on(self, caller, &frame) {

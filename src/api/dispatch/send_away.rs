@@ -42,13 +42,19 @@ impl Api {
     ///
     /// Requests for a partition's leader or a coordinator get their usual refusal. franz-go forgets a coordinator only
     /// after that, and not after a closed connection.
-    pub(super) fn turn_away(&self, row: &ApiRow) -> Option<Reply> {
+    pub(super) fn turn_away(&self, caller: &Caller, row: &ApiRow) -> Option<Reply> {
         let asks_any_node = || {
             matches!(row.key, ApiKey::Metadata | ApiKey::FindCoordinator | ApiKey::DescribeCluster)
                 || matches!(row.needs_leader, When::Always)
                 || matches!(row.needs_current_state, When::Always)
         };
-        (self.turns_clients_away() && asks_any_node()).then(closed)
+        // A proxy can refer a client only to itself. The next request must take that client back to its load balancer.
+        let was_referred_here = || {
+            let is_handshake =
+                matches!(row.key, ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
+            self.settings.proxy && !is_handshake && caller.has(GIVES_UP_AFTER_A_CLOSE)
+        };
+        (self.turns_clients_away() && (asks_any_node() || was_referred_here())).then(closed)
     }
 
     /// Returns the services for a request whose client is referred to the other nodes, in place of a close.
@@ -58,8 +64,9 @@ impl Api {
     pub(super) fn referring(&self, caller: &Caller, row: &ApiRow) -> Option<Self> {
         let can_answer = match row.key {
             ApiKey::FindCoordinator => true,
-            // A proxy's clients cannot reach the other nodes.
-            ApiKey::Metadata => !self.settings.proxy && (self.log.is_caught_up() || self.has_fixed_rights(caller)),
+            // A proxy that has a leader relays it.
+            ApiKey::Metadata if self.settings.proxy && !self.turns_clients_away() => false,
+            ApiKey::Metadata => self.log.is_caught_up() || self.has_fixed_rights(caller),
             _ => false,
         };
         let is_own_client = !self.is_session && !self.cluster.refers && !self.link.is_relayed();

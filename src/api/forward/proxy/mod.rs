@@ -23,7 +23,7 @@ use crate::types::varint;
 
 /// Relays a request to the leader in proxy mode. Returns None if this node answers it.
 pub fn pass_on(api: &Api, caller: &Caller, frame: &Frame) -> Option<Called> {
-    if !(api.settings.proxy || api.is_session) || api.link.is_relayed() {
+    if !(api.settings.proxy || api.is_session) || api.link.is_relayed() || api.cluster.refers {
         return None;
     }
     api.link.note_request();
