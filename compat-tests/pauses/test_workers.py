@@ -8,7 +8,7 @@ from collections import Counter
 from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from harness import Cluster, Failure, expect, say
+from harness import Cluster, Failure, addresses, expect, say
 from pytest import mark, param
 from workers import has_output
 
@@ -42,7 +42,7 @@ ADD_OFFSETS = r'redpanda_kafka_handler_latency_seconds_count\{handler="add_offse
 class Load:
     """The workers, their inputs, and what they have reported."""
 
-    def __init__(self, case, cluster, debug):
+    def __init__(self, case, cluster, debug, balancer=None):
         self.case, self.cluster = case, cluster
         for topic, partitions in ("inputs", WORKERS), ("outputs", 2):
             cluster.cli("topic", "create", topic, "--partitions", partitions)
@@ -50,7 +50,7 @@ class Load:
         self.aborts, self.pauses, self.longest = Counter(), [], 0.0
         self.feed()
         path = case.home / "reports"
-        command = [sys.executable, Path(__file__).with_name("workers.py"), cluster.bootstrap, WORKERS]
+        command = [sys.executable, Path(__file__).with_name("workers.py"), balancer or cluster.bootstrap, WORKERS]
         with path.open("wb") as out:
             self.process = case.spawn("workers", command + [f"debug={debug}"] * bool(debug), stdout=out)
         self.reports, self.unread = case.enter_context(path.open()), ""
@@ -168,6 +168,11 @@ def killed_and_stopped_again(load):
     load.cluster.start()
 
 
+def rest(load):
+    """librdkafka doubles its wait before a reconnect, up to 10 s, until it has made none for 10 s."""
+    time.sleep(15)
+
+
 def shuffled(*counted):
     faults = list(itertools.chain.from_iterable([fault] * count for fault, count in counted))
     return random.sample(faults, len(faults))
@@ -182,13 +187,19 @@ def test_three_nodes(tier, size, case):
 
 @tiers
 def test_three_proxies(tier, size, case):
-    load = Load(case, Cluster(case, settings=["katomic.proxy=true"]).start(), size.debug)
+    cluster = Cluster(case, settings=["katomic.proxy=true"])
+    balancer, *behind = addresses(case.ports(4)).split(",")
+    for node, address in zip(cluster.nodes, behind, strict=True):
+        node.listeners = f"nodes://{node.kafka},clients://{address}"
+        node.flags = ["--advertise-kafka-addr", f"nodes://{node.kafka},clients://{balancer}"]
+    case.spawn("balancer", [sys.executable, Path(__file__).with_name("balancer.py"), balancer, *behind])
+    load = Load(case, cluster.start(), size.debug, balancer)
     load.endure(shuffled((leader_killed, size.others), (leader_stopped, size.others)))
     expect("the aborts", set(load.aborts) - {CLIENTS_OWN}, set())
 
 
 @tiers
 def test_one_node(tier, size, case):
-    """Its kill may abort a transaction."""
+    """Its kill may abort a transaction, or fence a producer."""
     load = Load(case, Cluster(case, 1).start(), size.debug)
-    load.endure([killed_and_stopped_again, killed] * size.others)
+    load.endure(([rest, killed_and_stopped_again, killed] * size.others)[1:])

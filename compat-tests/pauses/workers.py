@@ -5,17 +5,18 @@ usage: workers.py BOOTSTRAP COUNT [SETTING=VALUE]...
 Worker N copies partition N of `inputs` to `outputs`, one record in each transaction. It reports one line for each:
 
     N commit TIME OFFSET SECONDS    how long the record took, without the worker's own rests
-    N abort TIME ERROR
+    N abort TIME ERROR              it repeats the transaction, if need be with a new producer
     N fatal TIME ERROR
 """
 
+import contextlib
 import os
 import random
 import sys
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 # A worker rests for up to this many seconds. With the longer rests, a fault often finds no open transaction.
 RESTS = 0.02, 0.1, 0.1, 1.0
@@ -33,9 +34,11 @@ def report(worker: int, event: str, *words: object) -> None:
 class Worker:
     def __init__(self, number: int, bootstrap: str, settings: dict[str, str]) -> None:
         self.number = number
-        name, client = f"worker-{number}", {"bootstrap.servers": bootstrap}
-        self.producer = Producer(client | settings | {"transactional.id": name})
-        self.consumer = Consumer(client | {"group.id": name, "enable.auto.commit": False})
+        name, client = f"worker-{number}", {"bootstrap.servers": bootstrap} | settings
+        self.settings = client | {"transactional.id": name}
+        self.producer = Producer(self.settings)
+        self.group = client | {"group.id": name, "enable.auto.commit": False}
+        self.consumer = Consumer(self.group)
         self.consumer.assign([TopicPartition("inputs", number, 0)])
 
     def next_record(self) -> Message:
@@ -54,12 +57,30 @@ class Worker:
     def commit(self, offset: int) -> None:
         while True:
             try:
-                return self.transact(offset)
+                self.transact(offset)
+                return
             except KafkaException as exception:
-                if not exception.args[0].txn_requires_abort():
+                error = exception.args[0]
+                if error.code() != KafkaError._FENCED and not error.txn_requires_abort():
                     raise
-                report(self.number, "abort", exception.args[0].name())
-                self.producer.abort_transaction()
+            report(self.number, "abort", error.name())
+            if self.recover() > offset:
+                return
+
+    def recover(self) -> int:
+        """Ends a failed transaction. If that takes a new producer, returns the committed offset, or else 0."""
+        try:
+            self.producer.abort_transaction()
+            return 0
+        except KafkaException as exception:
+            if exception.args[0].code() not in (KafkaError._FENCED, KafkaError._FATAL):
+                raise
+        report(self.number, "abort", "_FENCED")
+        self.producer = Producer(self.settings)
+        self.producer.init_transactions()
+        # Like a worker that is restarted, it asks over a new connection.
+        with contextlib.closing(Consumer(self.group)) as consumer:
+            return consumer.committed([TopicPartition("inputs", self.number)])[0].offset
 
     def run(self) -> None:
         try:
