@@ -61,9 +61,10 @@ class Worker:
                 return
             except KafkaException as exception:
                 error = exception.args[0]
-                if error.code() != KafkaError._FENCED and not error.txn_requires_abort():
+                if error.txn_requires_abort():
+                    report(self.number, "abort", error.name())
+                elif error.code() != KafkaError._FENCED:
                     raise
-            report(self.number, "abort", error.name())
             if self.recover() > offset:
                 return
 
