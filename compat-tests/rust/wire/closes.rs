@@ -26,7 +26,7 @@ fn left_alone(cluster: &mut Cluster) -> usize {
     cluster.await_applied();
     let left = cluster.await_leader() % 3 + 1;
     (1..=3).filter(|node| *node != left).for_each(|node| cluster.kill(node));
-    until("it has no leader", || cluster.node(left).log().contains("reaches no leader and no majority"));
+    until("it has no leader", || cluster.connect(left).unwrap().ask(&hello("librdkafka"), 3).is_none());
     left
 }
 
@@ -89,9 +89,10 @@ fn a_proxy_without_a_leader_names_itself_and_closes_at_the_next_other_request() 
     let Some(mut cluster) = Cluster::start(&["katomic.proxy=true"]) else { return };
     let topic = cluster.topic_by(1);
     let left = left_alone(&mut cluster);
-    let first = cluster.metadata(left, Some(&topic)).expect("an answer").topics.remove(0).partitions.remove(0);
-    assert_eq!((first.error_code, first.leader_id.0), (0, left as i32));
     let mut client = cluster.connect(left).unwrap();
+    let metadata = client.ask(&m::MetadataRequest::default().with_topics(None), 9).expect("an answer");
+    let first = &metadata.topics.iter().find(|it| it.name.as_ref() == Some(&topic)).unwrap().partitions[0];
+    assert_eq!((first.error_code, first.leader_id.0), (0, left as i32));
     let found = client.ask(&m::FindCoordinatorRequest::default().with_key(text("g")), 2).expect("an answer");
     assert_eq!((found.error_code, found.node_id.0), (0, left as i32));
     client.send(&m::HeartbeatRequest::default().with_group_id(m::GroupId(text("g"))), 4);
@@ -141,8 +142,8 @@ fn a_node_that_cannot_authorize_tells_franz_go_at_api_versions() {
     until("its ACLs may be outdated", || code("kgo") == Some(E::LeaderNotAvailable.code()));
     assert_eq!(code("sarama"), Some(0));
 
-    let mut other = cluster.connect(left).unwrap();
+    let (mut other, before) = (cluster.connect(left).unwrap(), closes(&cluster, left, "catching_up"));
     other.send(&m::HeartbeatRequest::default().with_group_id(m::GroupId(text("g"))), 4);
     assert!(other.is_reset(), "franz-go would take a plain close for a missing login");
-    assert_eq!(closes(&cluster, left, "catching_up"), 1.0);
+    assert_eq!(closes(&cluster, left, "catching_up"), before + 1.0);
 }

@@ -116,7 +116,10 @@ impl Cluster {
         use m::metadata_request::MetadataRequestTopic;
         let topics = topic.map(|topic| vec![MetadataRequestTopic::default().with_name(Some(topic.clone()))]);
         let request = m::MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.connect(node)?.ask(&request, 12)
+        let mut client = self.connect(node)?;
+        // A node without a leader would refer a client without a name, and so guess a leader.
+        client.ask(&crate::client::hello("wire"), 3)?;
+        client.ask(&request, 12)
     }
 
     /// The node that serves as the leader.
