@@ -21,7 +21,7 @@ const OF_CLIENTS: &str = "sasl.user* sasl.pass* sasl.plain.* sasl.scram.* sasl.e
 /// Names that both clients and brokers have.
 const OF_BOTH: &str = "sasl.* ssl.* compression.* connections.max.idle.ms request.timeout.ms fetch.max.bytes \
                        metadata.* socket.connection.* metrics.* metric.reporters security.providers \
-                       config.providers*";
+                       config.providers* security.protocol";
 /// Names of a broker's listeners and their security. Beside one of these, those of both are the broker's.
 const OF_LISTENERS: &str = "listeners advertised.listeners listener.name.* listener.security.protocol.map \
                             security.inter.broker.protocol authorizer.class.name ssl.client.auth ssl.principal.* \

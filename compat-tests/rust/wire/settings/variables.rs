@@ -164,7 +164,7 @@ fn any_other_variable_about_keeping_data_stops_the_start() {
         ("KAFKA_LOG_RETENTION_DAYS=30", "corrected or removed"),
         ("KAFKA_CFG_KEEP_TOMBSTONES=true", "corrected or removed"),
         ("KAFKA_LOG_CLEANER_ENABLE=false", "always compacted"),
-        ("KAFKA_LOG_RETENTION_HOURS=forever", "must be"),
+        ("KAFKA_LOG_RETENTION_HOURS=often", "must be"),
     ] {
         for node in [&new, &existing] {
             assert_refused(&check(node, variable), &[name_of(variable), remedy]);
