@@ -129,7 +129,7 @@ WORKING = {
     f"{TLS},schemaRegistry.enabled=false,httpProxy.enabled=false": {"admin": "TLS, none", "http-proxy": None},
     f"{MUTUAL},{EXTERNAL},external.domain=a.example": {
         **dict.fromkeys(["kafka internal", "kafka external", "schema-registry", "http-proxy"], "TLS, certificate"),
-        "admin": "TLS, none",
+        "admin": "TLS, password",
         ADVERTISED: f"{INSIDE},external://katomic-1.a.example:9094",
     },
     f"{TLS},{AUTH},auth.superusers={{ann,User:bo}}": {

@@ -110,6 +110,8 @@ class TestSources(Site):
         self.variables = {"REDPANDA_ENABLE_SASL": "true"}
         self.fails("config check", "REDPANDA_ENABLE_SASL")
         self.variables = {"KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "A:PLAINTEXT,SSL:SSL", "KAFKA_NUM_PARTITIONS": "9"}
+        self.fails("config check", "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP")
+        self.variables["KAFKA_LISTENERS"] = "A://localhost:1"
         assert self.check("")[0]["num.partitions"] == ("9", "KAFKA_…")
 
     def test_only_an_existing_node_asks_sasl_clients_for_the_certificates_of_all_listeners(self):
