@@ -107,7 +107,8 @@ def test_twelve_readers_that_start_at_once_advance_in_every_partition_without_a_
 
 
 def test_a_follower_that_falls_behind_serves_nothing_three_seconds_after_a_revocation(network):
-    cluster = start(network.cluster(settings=[RACKS, *ACLS]))
+    # The test asks the admin ports from another host, without a login.
+    cluster = start(network.cluster(settings=[RACKS, *ACLS, "katomic.unsecured.ports=admin"]))
     follower, host = cluster.follower(), network.host()
     readers = three_clients(cluster, 1, host, [f"client.rack=rack-{follower.id}"])
     topic, bulk = (Topic(cluster, name, 1, settings=LARGE_BATCHES) for name in ("secret", "bulk"))
