@@ -46,13 +46,18 @@ def in_turns(address: str, *damages: Damage) -> Damage:
     return lambda link, it: next(turns[it.library])(link, it) if link.address == address else it.intact()
 
 
-def nodes_lose_each_other(arena: Arena) -> None:
+def nodes_lose_each_other(arena: Arena, release_after: float = SENDS_AWAY_AFTER) -> None:
     for pair in itertools.combinations(arena.network.node_hosts, 2):
         arena.network.cut(*pair)
-    time.sleep(SENDS_AWAY_AFTER)
+    time.sleep(release_after)
     arena.release()
     time.sleep(10 - SENDS_AWAY_AFTER)
     arena.heal()
+
+
+def nodes_lose_each_other_for_longer(arena: Arena) -> None:
+    """The clients start after the 5 s for which a node trusts its users."""
+    nodes_lose_each_other(arena, 7)
 
 
 def leader_cut_off(arena: Arena) -> None:

@@ -58,6 +58,11 @@ SCENARIOS = {
     "secured_outage": Scenario(
         faults.nodes_lose_each_other, ["no_leader"], Setup(logins=True, clients_log_in=True, acls=True, more=CONNECTED)
     ),
+    "late_logins": Scenario(
+        faults.nodes_lose_each_other_for_longer,
+        ["no_leader", "catching_up"],
+        Setup(logins=True, clients_log_in=True, more=CONNECTED),
+    ),
     "proxied_outage": Scenario(faults.nodes_lose_each_other, ["no_leader"], Setup(proxy=True, more=CONNECTED)),
     "cut_off": Scenario(faults.leader_cut_off, ["no_leader"], Setup(more=CONNECTED)),
     "stale_address": Scenario(

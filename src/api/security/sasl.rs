@@ -1,5 +1,8 @@
 //! SaslHandshake (key 17, versions 0–1) and SaslAuthenticate (key 36, versions 0–2).
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::{self as m, ApiKey};
@@ -7,31 +10,57 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::connection::login::{Directory, Login, Progress, TURNED_ON};
 use crate::api::errors::{WithError, told};
-use crate::api::{Api, Call, Caller, Close, Fault, Malformed, Reply, encode};
+use crate::api::reply::answered;
+use crate::api::{Answer, Api, Call, Caller, Close, Fault, Malformed, Reply, encode};
 use crate::config::limits::LOGIN_REQUEST_BYTES_MAX;
+use crate::config::security::Mechanism;
+use crate::leader::request::habits::GIVES_UP_AFTER_A_CLOSE;
 use crate::state::security::rules;
 
 /// Clients get the same text for every failure. The server's log has the reason.
 const FAILED: StrBytes = StrBytes::from_static_str("Authentication failed: invalid credentials.");
+/// How long a handshake waits until this node knows its users. A whole login may take ten seconds.
+const CURRENT_WITHIN: Duration = Duration::from_secs(8);
+const CURRENT_POLL: Duration = Duration::from_millis(20);
 
+/// A node cannot refer a client that it cannot log in. So it lets one that would give up wait, and closes the
+/// connection here if it must: KafkaJS takes a close at SaslAuthenticate for a wrong password.
 pub fn handshake(call: Call<'_>) -> Result<Reply, Malformed> {
     let request: m::SaslHandshakeRequest = call.decode("SaslHandshake")?;
-    let (login, takes_plain) = (call.api.login.as_ref(), call.api.rules().takes_plain);
-    let chosen = login
-        .map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, call.version == 0, takes_plain));
+    let (api, caller, version) = (call.api.clone(), Arc::clone(call.caller), call.version);
+    let needs_state = || &*request.mechanism != Mechanism::OAuthBearer.name() || !api.has_fixed_rights(&caller);
+    if api.log.is_current() || !caller.has(GIVES_UP_AFTER_A_CLOSE) || !needs_state() {
+        return Ok(answered(choose(&api, &caller, &request, version)));
+    }
+    Ok(Reply::later(async move {
+        let until = Instant::now() + CURRENT_WITHIN;
+        while !api.log.is_current() {
+            if Instant::now() >= until {
+                return Err(Close::CatchingUp);
+            }
+            tokio::time::sleep(CURRENT_POLL).await;
+        }
+        choose(&api, &caller, &request, version)
+    }))
+}
+
+fn choose(api: &Api, caller: &Caller, request: &m::SaslHandshakeRequest, version: i16) -> Answer {
+    let (login, takes_plain) = (api.login.as_ref(), api.rules().takes_plain);
+    let chosen =
+        login.map_or(Err(E::IllegalSaslState), |login| login.choose(&request.mechanism, version == 0, takes_plain));
     // The cluster may have turned it on, and clients give up after these errors.
-    if chosen.is_err() && !call.api.log.is_current() {
-        return Ok(Reply::close(Close::CatchingUp));
+    if chosen.is_err() && !api.log.is_current() {
+        return Err(Close::CatchingUp);
     }
     if login.is_some() && chosen.is_err() {
         let reason = "the client chose a mechanism that is not enabled, or not that of its earlier login";
-        crate::sasl::report_failure("none", "", &call.caller.host, reason);
+        crate::sasl::report_failure("none", "", &caller.host, reason);
     }
     let enabled = login.iter().flat_map(|login| login.authenticator.mechanisms(takes_plain));
     let response = m::SaslHandshakeResponse::default()
         .with_error_code(chosen.map_or_else(|error| told(error, ApiKey::SaslHandshake), |()| 0))
         .with_mechanisms(enabled.map(|mechanism| StrBytes::from_static_str(mechanism.name())).collect());
-    Ok(Reply::now(&response, call.version))
+    Ok(encode(&response, version))
 }
 
 pub fn authenticate(call: Call<'_>) -> Result<Reply, Malformed> {

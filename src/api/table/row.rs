@@ -8,6 +8,7 @@ use crate::api::catalog::{CATALOG, Spec};
 use crate::api::rules::Rule;
 use crate::api::schema::Schema;
 use crate::api::{Api, Call, Caller, Close, Frame, Handler, Malformed, Reply};
+use crate::leader::request::habits::GIVES_UP_AFTER_A_CLOSE;
 
 /// One row of [`APIS`](super::APIS).
 pub struct ApiRow {
@@ -60,7 +61,9 @@ impl ApiRow {
             return Some(Close::Removed);
         }
         // The ACLs may have changed. The client connects again, to this node or another.
-        let may_be_outdated = self.key != ApiKey::ApiVersions && !api.log.is_current() && !api.has_fixed_rights(caller);
+        let waits_itself = self.key == ApiKey::SaslHandshake && caller.has(GIVES_UP_AFTER_A_CLOSE);
+        let needs_acls = self.key != ApiKey::ApiVersions && !waits_itself;
+        let may_be_outdated = needs_acls && !api.log.is_current() && !api.has_fixed_rights(caller);
         may_be_outdated.then_some(Close::CatchingUp)
     }
 

@@ -158,8 +158,8 @@ pub(crate) const REPORTS_NO_LEADER: Habit = Habit(&[Any(KatomicCommand)]);
 pub(crate) const KEEPS_COORDINATOR_AFTER_A_CLOSE: Habit = Habit(&[Any(FranzGo)]);
 
 /// It gives up if Metadata or FindCoordinator ends in a close: at its start, and KafkaJS's consumer at any time.
-/// KafkaJS also keeps asking a node that accepts connections. So it is referred to the other nodes instead. KafkaJS and
-/// aiokafka send no name.
+/// KafkaJS also keeps asking a node that accepts connections. So it is referred to the other nodes instead, and its
+/// login waits for a node that is not current. KafkaJS and aiokafka send no name.
 ///
 /// Test: `a_client_that_would_give_up_after_a_close_is_referred_to_the_other_nodes` in
 /// `compat-tests/rust/wire/closes.rs`

@@ -1,6 +1,7 @@
 //! What a node answers from its own copy of the users and ACLs.
 
 use super::*;
+use crate::harness::Signal;
 
 /// Returns the salt with which a node challenges a user.
 fn salt(address: &str, user: &str) -> Option<String> {
@@ -26,6 +27,24 @@ fn a_secured_node_without_a_leader_disconnects_clients_instead_of_using_stale_cr
     // The node sends its clients away a little before its users count as stale.
     until("a login is not judged", || plain(&mut cluster.connect(), "ann", PASSWORD).is_none());
     assert_eq!(ports::http(&cluster, 0, "GET /v1/security/users", Some("admin"), "").0, 503);
+}
+
+#[test]
+fn the_handshake_of_a_client_that_would_give_up_waits_until_the_node_is_current() {
+    let mut cluster = Secured::new(3, &[]);
+    cluster.restart();
+    cluster.run("user create ann");
+    let logs_in = |mut client: Client| plain(&mut client, "ann", PASSWORD).map(|it| it.error_code);
+    until("the first node knows the user", || logs_in(cluster.connect()) == Some(0));
+    cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::STOP));
+    until("its users count as stale", || logs_in(cluster.connect().introduced("other")).is_none());
+    let handshake = m::SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
+    assert!(cluster.connect().ask(&handshake, 1).is_none(), "KafkaJS takes a later close for a wrong password");
+
+    let mut waiting = cluster.connect();
+    waiting.send(&handshake, 1);
+    cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::CONT));
+    assert_eq!(waiting.receive::<m::SaslHandshakeRequest>(1).expect("an answer").1.error_code, 0);
 }
 
 #[test]
