@@ -84,6 +84,8 @@ SCENARIOS = {
         ["stalled", "not_reading", "overloaded"],
         Setup(relayed=True, settings=[f"queued.max.request.bytes={faults.REQUEST_BYTES}"]),
         seconds=60,
+        # If its first ApiVersions times out before the close, KafkaJS takes the open socket for a finished handshake.
+        excused=["kafkajs-starting plain", "kafkajs-starting consumer"],
     ),
     "limit": Scenario(
         faults.dead_connections_fill_the_limit,
