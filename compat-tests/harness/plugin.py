@@ -1,5 +1,6 @@
 """The fixtures of the checks. compat-tests/harness/pytest.ini explains the markers."""
 
+import fcntl
 import os
 import shutil
 import signal
@@ -75,9 +76,12 @@ def binary(request: pytest.FixtureRequest) -> str:
     option = request.config.option
     profile = request.node.get_closest_marker("profile", pytest.mark.profile("fast").mark).args[0]
     copy = option.builds / profile / "katomic"
-    if not option.binary and not copy.exists():
-        shell(f"{BUILDS[profile]}; install -D", TARGET / profile / "katomic", copy.with_suffix(".new"))
-        copy.with_suffix(".new").rename(copy)
+    # With --only and --jobs, several stages may be the first to need it.
+    with (option.builds / f"{profile}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not option.binary and not copy.exists():
+            shell(f"{BUILDS[profile]}; install -D", TARGET / profile / "katomic", copy.with_suffix(".new"))
+            copy.with_suffix(".new").rename(copy)
     return str(option.binary or copy)
 
 
