@@ -4,7 +4,7 @@ from harness import HTTP, ROOT, Node, page, run, tools
 from pytest import mark
 
 
-@mark.stage("openapi", examples=(300, 5), seed=1, shows="The responses to generated requests match openapi.yaml.")
+@mark.stage("openapi", examples=(300, 5), seed=2, shows="The responses to generated requests match openapi.yaml.")
 @mark.extended
 def test_the_responses_match_the_file(case, size):
     program = tools.python(ROOT / "compat-tests/operations/openapi").with_name("schemathesis")
