@@ -189,6 +189,19 @@ fn a_retried_batch_is_stored_once_and_a_gap_is_refused() {
     assert_eq!(read_all(&mut client, &topic, 0).len(), 4);
 }
 
+/// Another node has refused the batch before. After error 45, librdkafka would raise its epoch, and store again the
+/// batches whose responses it has missed.
+#[test]
+fn a_gap_of_librdkafka_is_retriable_at_first() {
+    let Some(broker) = Broker::unless_kafka(&[]) else { return };
+    let (topic, mut client) = (broker.topic(1), broker.connect().introduced("librdkafka"));
+    let writer = client.new_writer().unwrap();
+    let mut send = |sequence: i32| client.produce(&topic, batch(writer, sequence, &["a"])).error_code;
+    assert_eq!([0, 2, 1, 2, 4, 3, 4].map(&mut send), [0, 19, 0, 0, 19, 0, 0]);
+    assert_eq!([9; 6].map(&mut send), [19, 19, 19, 19, 19, 45], "a true gap is reported in the end");
+    assert_eq!(read_all(&mut client, &topic, 0).len(), 5);
+}
+
 /// A new producer has three batches in flight, and a node that was not ready refused the first. If the second were
 /// stored, Java 3.7 would stall until `delivery.timeout.ms`.
 #[test]

@@ -7,6 +7,7 @@
 //! librdkafka treats that error as its own fault. It bumps its epoch and resends everything in flight
 //! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"). A batch that was stored but not
 //! acknowledged is then stored twice. So the batches that follow a transient refusal get a retriable error instead.
+//! After a leader change, that refusal can be another node's. So librdkafka's first gap is always taken for such a one.
 //!
 //! In a transaction, the next batch is staged despite the gap. librdkafka takes its acknowledgement for that of all
 //! earlier batches (`rd_kafka_dr_implicit_ack`), and never sends the refused one again. After an abort in the same
@@ -75,7 +76,23 @@ struct Refused {
 #[derive(Clone, Debug, Default)]
 pub(in crate::api) struct Gaps(Arc<Mutex<BTreeMap<u64, Refused>>>);
 
+fn key_of(topic: (&TopicName, Uuid), index: i32) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    (topic.0.0.as_str(), topic.1, index).hash(&mut hasher);
+    hasher.finish()
+}
+
 impl Gaps {
+    /// Notes that another node may have refused the batch before this one, which has a gap.
+    pub(in crate::api) fn suspect_refusal(&self, topic: (&TopicName, Uuid), index: i32, batch: Option<BatchId>) {
+        let Some(batch) = batch.filter(|batch| !batch.is_transactional) else { return };
+        let (mut refused, key) = (self.0.lock(), key_of(topic, index));
+        let has_room = refused.len() < REFUSED_MAX;
+        if refused.get(&key).map_or(has_room, |noted| noted.batch.producer != batch.producer) {
+            refused.insert(key, Refused { batch, behind: BEHIND_MAX });
+        }
+    }
+
     /// Returns the result to report for a batch, given the leader's result. An immediate refusal can get here before
     /// the result of an earlier batch, so only the refused batch itself clears its entry.
     pub(in crate::api) fn adjust<T>(
@@ -91,9 +108,7 @@ impl Gaps {
         if refused.is_empty() && decided.is_ok() {
             return decided;
         }
-        let mut hasher = DefaultHasher::new();
-        (topic.0.0.as_str(), topic.1, index).hash(&mut hasher);
-        let key = hasher.finish();
+        let key = key_of(topic, index);
         let noted = refused.get_mut(&key).filter(|noted| noted.batch.producer == batch.producer);
         match (decided, noted) {
             (Err(refusal), None) if refusal.is_of_the_moment() => {

@@ -39,7 +39,7 @@ use super::metrics::TopicMetrics;
 use super::view::{View, id};
 use super::{Api, Call, Close, Encoded, Malformed, Reply, encode};
 use crate::config::limits::PRODUCE_TIMEOUT_MS_MIN;
-use crate::leader::request::habits::{NEEDS_OFFSETS, TAKES_OFFSET_MINUS_ONE};
+use crate::leader::request::habits::{NEEDS_OFFSETS, OVERTAKES_ITS_RETRY, TAKES_OFFSET_MINUS_ONE};
 use crate::leader::request::{Acked, Caller, Produce, Request, Response};
 use crate::types::acl::Operation::Write;
 use crate::types::acl::ResourceType;
@@ -313,6 +313,12 @@ fn respond(
             .with_base_offset(-1)
             .with_log_append_time_ms(-1)
             .with_log_start_offset(-1);
+        let adjusted = |decided: Result<Acked, Refusal>| {
+            if matches!(decided, Err(Refusal::OutOfOrderSequenceNumber)) && caller.has(OVERTAKES_ITS_RETRY) {
+                gaps.suspect_refusal(topic, part.index, part.batch_id);
+            }
+            gaps.adjust(topic, part.index, part.batch_id, decided)
+        };
         match part.verdict {
             Err(rejected) => {
                 if rejected.error == E::NotEnoughReplicas {
@@ -321,12 +327,7 @@ fn respond(
                 }
                 refuse(response, rejected)
             }
-            Ok((bytes, records)) => match gaps.adjust(
-                topic,
-                part.index,
-                part.batch_id,
-                results.next().expect("the leader answers every batch"),
-            ) {
+            Ok((bytes, records)) => match adjusted(results.next().expect("the leader answers every batch")) {
                 Ok(acked) => {
                     if let Some(metrics) = part.metrics {
                         metrics.produced_bytes.increment(bytes as u64);

@@ -88,7 +88,13 @@ pub(crate) const RESTARTS_WHEN_FENCED: Habit = Habit(&[LIBRDKAFKA_2]);
 /// Test: `test_other_transactions_take_two_entries` in `compat-tests/entries/test_librdkafka_entries.py`
 pub(crate) const KEEPS_A_FENCED_PRODUCER: Habit = Habit(&[WATERDROP]);
 
-// The responses within a transaction.
+// The responses to a producer.
+
+/// After a leader change, it can send a batch to the new leader before it repeats the one that another node has just
+/// refused. OUT_OF_ORDER_SEQUENCE_NUMBER would make it store records twice, so it first gets a retriable error.
+///
+/// Test: `a_gap_of_librdkafka_is_retriable_at_first` in `compat-tests/rust/wire/producing.rs`
+pub(crate) const OVERTAKES_ITS_RETRY: Habit = Habit(&[Any(Librdkafka)]);
 
 /// It takes the base offset −1 for "none". Others add each record's index to it, and would report plausible but wrong
 /// offsets. They get minus the record count.
