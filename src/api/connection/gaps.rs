@@ -7,7 +7,8 @@
 //! librdkafka treats that error as its own fault. It bumps its epoch and resends everything in flight
 //! (`rd_kafka_handle_idempotent_Produce_error`, "skipped sequence numbers"). A batch that was stored but not
 //! acknowledged is then stored twice. So the batches that follow a transient refusal get a retriable error instead.
-//! After a leader change, that refusal can be another node's. So librdkafka's first gap is always taken for such a one.
+//! After a leader change, the refusal can come from another node, unseen by this one. So any gap in librdkafka's
+//! sequences gets the retriable error first.
 //!
 //! In a transaction, the next batch is staged despite the gap. librdkafka takes its acknowledgement for that of all
 //! earlier batches (`rd_kafka_dr_implicit_ack`), and never sends the refused one again. After an abort in the same

@@ -94,6 +94,7 @@ pub(crate) const KEEPS_A_FENCED_PRODUCER: Habit = Habit(&[WATERDROP]);
 /// refused. OUT_OF_ORDER_SEQUENCE_NUMBER would make it store records twice, so it first gets a retriable error.
 ///
 /// Test: `a_gap_of_librdkafka_is_retriable_at_first` in `compat-tests/rust/wire/producing.rs`
+/// Test: `compat-tests/pauses/test_overtaking.py`
 pub(crate) const OVERTAKES_ITS_RETRY: Habit = Habit(&[Any(Librdkafka)]);
 
 /// It takes the base offset −1 for "none". Others add each record's index to it, and would report plausible but wrong
