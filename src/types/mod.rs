@@ -19,6 +19,7 @@ pub(crate) mod queue_details;
 pub mod record_batch;
 pub mod records;
 pub mod refusal;
+pub(crate) mod relay;
 pub(crate) mod restore;
 pub(crate) mod schema;
 pub mod segment_facts;
