@@ -263,6 +263,11 @@ impl Session {
         Ok(&self.leaders[topic])
     }
 
+    /// Returns the error code that Metadata has for a topic now.
+    pub fn topic_error(&mut self, topic: &str) -> Result<i16, Failure> {
+        Ok(first(&self.metadata(vec![topic])?.topics)?.error_code)
+    }
+
     pub fn leader(&mut self, topic: &str, partition: i32) -> Result<Node, Failure> {
         let leader = self.leaders(topic)?.get(partition as usize).copied();
         leader.ok_or_else(|| Failure::Transient(format!("{topic} has no partition {partition}")))

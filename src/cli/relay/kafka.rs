@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError as E;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
@@ -19,9 +19,9 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use super::decisions::{Caution, Piece, Refusal};
-use super::failure::Failure;
-use super::position::Position;
+use super::decisions::{Caution, Piece, Refusal, Refused};
+use super::failure::{Failure, Stop, WayOn};
+use super::position::{Position, Unreadable};
 use super::postgres::connection::RESPONSE_WITHIN;
 use super::records::Record;
 use crate::cli::client::session::{self, Action, Node, Seeds, Session, first};
@@ -31,6 +31,8 @@ use crate::client::Options;
 use crate::types::record_batch::sequence_plus;
 use crate::types::records::partitioner::partition_of;
 use crate::types::records::writer::{Builder, Origin};
+use crate::types::relay::{Cause, Report, State};
+use crate::types::settings::BATCH_BYTES_MAX;
 use crate::types::{RELAY_SOFTWARE, RELAY_TOPIC};
 
 const REQUEST_TIMEOUT_MS: i32 = 30_000;
@@ -47,7 +49,12 @@ pub(super) fn id_of(name: &str) -> String {
     format!("{RELAY_TOPIC}-{name}")
 }
 
-/// Returns how to reach the cluster, with the flags of the command line.
+/// Returns the topic for the relay's bad rows.
+pub(super) fn dead_letters_of(name: &str) -> String {
+    format!("{}-dead-letters", id_of(name))
+}
+
+/// Returns how to reach the cluster, with the flags of the command line and the present content of their files.
 pub(super) fn options() -> Result<Arc<Options>, String> {
     let (credentials, advice) = (crate::cli::login::get().credentials()?, ("--tls", "--tls or --user"));
     Ok(Arc::new(Options {
@@ -66,6 +73,8 @@ pub(super) struct Kafka {
     producer: (ProducerId, i16),
     /// The next sequence number of each partition in the open transaction.
     sequences: BTreeMap<(String, i32), i32>,
+    /// The number of the offset that was last read.
+    seconds: Option<i64>,
 }
 
 impl Kafka {
@@ -77,11 +86,12 @@ impl Kafka {
         let mut client = Client::connect_with(&addresses.join(","), options).map_err(session::Failure::from)?;
         if !client.has_second_transaction_protocol().map_err(session::Failure::from)? {
             let remedy = "The relay needs it. Start the nodes without a setting that turns it off.";
-            return Err(Failure::stop("the cluster lacks transaction.version 2", remedy));
+            return Err(Failure::stop(Cause::Katomic, "the cluster lacks transaction.version 2", remedy));
         }
         let seeds = Seeds { addresses: vec![client.address().to_owned()], options: options.clone() };
         let session = Session::new(Arc::new(seeds)).beginning_with(client).creating_topics();
-        Ok(Self { session, id: text(&id_of(name)), producer: (ProducerId(-1), -1), sequences: BTreeMap::new() })
+        let (id, producer) = (text(&id_of(name)), (ProducerId(-1), -1));
+        Ok(Self { session, id, producer, sequences: BTreeMap::new(), seconds: None })
     }
 
     fn check(
@@ -94,13 +104,30 @@ impl Kafka {
 
     /// Creates the topic of the positions, unless it exists. It stays empty.
     pub fn create_topic(&mut self) -> Result<(), Failure> {
-        let topic = CreatableTopic::default().with_name(topic_name(RELAY_TOPIC)).with_num_partitions(1);
-        let request = CreateTopicsRequest::default().with_topics(vec![topic.with_replication_factor(-1)]);
+        self.create(RELAY_TOPIC, &[])
+    }
+
+    /// Creates the topic of the dead letters, unless it exists. It takes the largest records, and keeps them.
+    pub fn create_dead_letters(&mut self, name: &str) -> Result<(), Failure> {
+        let largest = BATCH_BYTES_MAX.to_string();
+        let settings = [("max.message.bytes", &*largest), ("cleanup.policy", "delete")];
+        self.create(
+            &dead_letters_of(name),
+            &[&settings[..], &[("retention.ms", "-1"), ("retention.bytes", "-1")]].concat(),
+        )
+    }
+
+    fn create(&mut self, name: &str, settings: &[(&str, &str)]) -> Result<(), Failure> {
+        let setting =
+            |it: &(&str, &str)| CreatableTopicConfig::default().with_name(text(it.0)).with_value(Some(text(it.1)));
+        let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(1);
+        let topic = topic.with_replication_factor(-1).with_configs(settings.iter().map(setting).collect());
+        let request = CreateTopicsRequest::default().with_topics(vec![topic]);
         let controller = self.session.controller()?;
         let response = self.session.request(controller, &request.with_timeout_ms(REQUEST_TIMEOUT_MS), 7)?;
-        match self.check(("CreateTopics", "Create", RELAY_TOPIC), first(&response.topics)?.error_code) {
+        match self.check(("CreateTopics", "Create", name), first(&response.topics)?.error_code) {
             // If the topic exists, the user need not have the right to create it.
-            Err(_) if self.session.leaders(RELAY_TOPIC).is_ok() => Ok(()),
+            Err(_) if self.session.leaders(name).is_ok() => Ok(()),
             created => Ok(created?),
         }
     }
@@ -119,11 +146,33 @@ impl Kafka {
         if offset.committed_offset < 0 {
             return Ok(None);
         }
-        let position = Position::decode(offset.metadata.as_deref().unwrap_or("")).ok_or_else(|| {
-            let cause = format!("the offset of the group {} is no position that this build can read", self.id);
-            Failure::gap(format!("{cause}: it was reset, or a newer relay has written it"))
-        });
-        position.map(Some)
+        self.seconds = Some(offset.committed_offset);
+        let cause = format!("the offset of the group {} is no position that this build can read", self.id);
+        Position::decode(offset.metadata.as_deref().unwrap_or("")).map(Some).map_err(|unreadable| match unreadable {
+            Unreadable::Foreign => Stop::gap(format!("{cause}: it was reset"), WayOn::NoPosition).into(),
+            Unreadable::Newer => {
+                Failure::stop(Cause::Katomic, cause, "A newer relay has written it. Run that version.")
+            }
+        })
+    }
+
+    /// Returns the time of the position that was last read, in Unix seconds.
+    pub fn seconds(&self) -> Option<i64> {
+        self.seconds
+    }
+
+    /// Commits a position without records.
+    pub fn commit_position(&mut self, position: &Position) -> Result<(), Failure> {
+        self.send(&Piece::of(position.anchor), Some(position), &Caution::default())?;
+        self.commit()
+    }
+
+    /// Aborts the open transaction, and commits the stored position with another report.
+    pub fn report(&mut self, report: Report) -> Result<(), Failure> {
+        self.fence(Caution::default().transaction_timeout_ms())?;
+        let Some(mut position) = self.position(true)?.filter(|it| !it.is_begun()) else { return Ok(()) };
+        position.report = report;
+        self.commit_position(&position)
     }
 
     /// Fences every earlier relay of this name, and aborts its transaction.
@@ -137,6 +186,7 @@ impl Kafka {
         let response = self.session.request(coordinator, &request, 4)?;
         self.check(("InitProducerId", "", ""), response.error_code)?;
         self.producer = (response.producer_id, response.producer_epoch);
+        self.sequences.clear();
         Ok(())
     }
 
@@ -155,7 +205,14 @@ impl Kafka {
         // Rows without a key stay together, and so in order.
         let (mut queues, no_key) = (Queues::new(), piece.anchor.lsn.0.to_be_bytes());
         for record in &piece.records {
-            let partitions = self.session.leaders(&record.topic)?.len();
+            let partitions = match self.session.leaders(&record.topic) {
+                Ok(leaders) => leaders.len(),
+                Err(failure) => {
+                    let refused = refused_topic(self.session.topic_error(&record.topic)?);
+                    let (topic, id, error) = (record.topic.clone(), record.id.clone(), failure.to_string());
+                    return refused.map(|refused| Some(Refusal { topic, refused, id, error })).ok_or(failure.into());
+                }
+            };
             let partition = partition_of(record.key.as_deref().unwrap_or(&no_key), partitions);
             queues.entry((&record.topic, partition as i32)).or_default().push_back(record);
         }
@@ -193,7 +250,7 @@ impl Kafka {
             let (producer_id, producer_epoch) = (self.producer.0.0, self.producer.1);
             let origin =
                 Origin { producer_id, producer_epoch, sequence, is_transactional: true, ..Origin::anonymous(now_ms()) };
-            let batch = builder.finish(origin).map_err(Failure::Passing)?.bytes().clone();
+            let batch = builder.finish(origin).map_err(|why| Failure::Passing(Cause::Katomic, why))?.bytes().clone();
             let leader = self.session.leader(topic, partition)?;
             let (request, batches) = requests.entry(leader).or_insert_with(|| (empty.clone(), Batches::new()));
             if request.topic_data.last().is_none_or(|last| &**last.name != topic) {
@@ -219,20 +276,24 @@ impl Kafka {
         // One refusal can fail the other batches too, so it counts first.
         for (&(topic, partition), records) in batches {
             let result = result_of(topic, partition);
-            let result =
-                result.ok_or_else(|| Failure::Passing(format!("Produce: no result for {topic}-{partition}")))?;
-            if let Some(refusal) = as_refusal(topic, result, records) {
+            let missing = || Failure::Passing(Cause::Katomic, format!("Produce: no result for {topic}-{partition}"));
+            let result = result.ok_or_else(missing)?;
+            let Err(failure) = self.check(("Produce", "Write", topic), result.error_code) else { continue };
+            if let Some(refusal) = as_refusal(topic, result, records, &failure) {
                 return Ok(Some(refusal));
             }
-            checked = checked.and_then(|()| self.check(("Produce", "Write", topic), result.error_code));
+            checked = checked.and(Err(failure));
         }
         Ok(checked.map(|()| None)?)
     }
 
     /// The offset's number is the anchor's time in Unix seconds, from which monitors see the relay's delay.
     fn send_position(&mut self, position: &Position) -> Result<(Node, Sent), Failure> {
+        // A report of trouble must not make the delay look short.
+        let unchanged = self.seconds.filter(|_| matches!(position.report.state, State::Waiting | State::Stopped));
+        let seconds = unchanged.unwrap_or_else(|| position.anchor.unix_ms().unwrap_or_else(now_ms).max(0) / 1_000);
         let offset = TxnOffsetCommitRequestPartition::default()
-            .with_committed_offset(position.anchor.unix_ms().unwrap_or_else(now_ms).max(0) / 1_000)
+            .with_committed_offset(seconds)
             .with_committed_metadata(Some(position.encode().into()));
         let topic = TxnOffsetCommitRequestTopic::default().with_name(topic_name(RELAY_TOPIC));
         let request = TxnOffsetCommitRequest::default()
@@ -272,18 +333,35 @@ fn take_batch<'a>(queue: &mut VecDeque<&'a Record>, bytes_max: usize) -> (Builde
     (builder, records)
 }
 
-fn as_refusal(topic: &str, result: &PartitionProduceResponse, records: &[&Record]) -> Option<Refusal> {
-    let is_too_large = match E::try_from_code(result.error_code)? {
-        E::MessageTooLarge | E::RecordListTooLarge => true,
-        E::InvalidRecord => false,
-        _ => return None,
+/// Returns what this error refuses, if it is about the whole topic.
+fn refused_topic(code: i16) -> Option<Refused> {
+    match E::try_from_code(code)? {
+        // The name collides with another, as `a_b` with `a.b`, or the topic is internal.
+        E::InvalidTopicException => Some(Refused::Topic),
+        E::UnknownTopicOrPartition | E::TopicAuthorizationFailed | E::PolicyViolation => Some(Refused::ForNow),
+        _ => None,
+    }
+}
+
+fn as_refusal(
+    topic: &str,
+    result: &PartitionProduceResponse,
+    records: &[&Record],
+    failure: &session::Failure,
+) -> Option<Refusal> {
+    let named = Vec::from_iter(result.record_errors.iter().filter_map(|it| records.get(it.batch_index as usize)));
+    let bytes = records.iter().map(|record| record.content().size_bytes()).sum();
+    let refused = match (E::try_from_code(result.error_code)?, records) {
+        (E::InvalidRecord, _) if !named.is_empty() => Refused::Records(named.iter().map(|it| it.digest()).collect()),
+        (E::InvalidRecord, [only]) => Refused::Records(vec![only.digest()]),
+        (E::MessageTooLarge | E::RecordListTooLarge, [_]) => Refused::Size(bytes),
+        (E::InvalidRecord | E::MessageTooLarge | E::RecordListTooLarge, _) => Refused::Batch(bytes),
+        _ => refused_topic(result.error_code)?,
     };
-    let named = result.record_errors.first().map(|it| it.batch_index as usize).or((records.len() == 1).then_some(0));
-    let bytes = || records.iter().map(|record| record.content().size_bytes()).sum();
-    Some(Refusal {
-        topic: topic.to_owned(),
-        id: named.and_then(|at| records.get(at)?.id.clone()),
-        divisible_bytes: (is_too_large && records.len() > 1).then(bytes),
-        error: refusal(result.error_code, result.error_message.as_deref())?,
-    })
+    let error = match refused {
+        Refused::ForNow => failure.to_string(),
+        _ => refusal(result.error_code, result.error_message.as_deref())?,
+    };
+    let id = named.first().copied().or(records.first())?.id.clone();
+    Some(Refusal { topic: topic.to_owned(), refused, id, error })
 }

@@ -5,28 +5,36 @@
 
 mod decisions;
 mod failure;
+mod history;
 mod init;
 mod kafka;
+mod mapping;
+mod moves;
 mod position;
 mod postgres;
 mod publication;
 mod records;
 mod run;
+mod start;
+mod status;
+mod watch;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 
 use super::broker::Broker;
-use super::output::{Output, end};
+use super::output::end;
 use super::signals;
-use crate::client::Options;
+use crate::types::relay::Cause;
 use failure::Failure;
-use init::At;
+use init::InitArgs;
 use kafka::Kafka;
+use mapping::Mapping;
+use postgres::Postgres;
 use postgres::settings::Settings;
-use records::{Mapping, Template};
 
 /// PostgreSQL's limit on a name.
 const NAME_BYTES_MAX: usize = 63;
@@ -36,10 +44,13 @@ const NAME_BYTES_MAX: usize = 63;
 pub(super) struct RelayArgs {
     #[command(subcommand)]
     command: RelayCommand,
-    /// PostgreSQL's address and login, as postgresql://USER@HOST/DATABASE?sslmode=verify-full&sslrootcert=FILE. What
-    /// it leaves out comes from PGHOST, PGUSER, PGPASSWORD and the like, as for psql.
+    /// PostgreSQL's address and login as psql takes them: postgresql://USER@HOST/DATABASE?sslmode=verify-full, or
+    /// 'host=HOST user=USER'. What it leaves out comes from PGHOST, PGUSER, PGPASSWORD and the like.
     #[arg(long, global = true, env = "KATOMIC_POSTGRES", hide_env_values = true, value_name = "URL")]
     postgres: Option<String>,
+    /// A file with only the password for PostgreSQL. It is read at each login.
+    #[arg(long, global = true, env = "KATOMIC_POSTGRES_PASSWORD_FILE", value_name = "FILE")]
+    postgres_password_file: Option<PathBuf>,
     #[command(flatten)]
     broker: Broker,
 }
@@ -58,30 +69,22 @@ enum RelayCommand {
         /// The name of the table's publication. The slot gets the same name.
         #[arg(value_parser = parse_name)]
         name: String,
-        /// Replaces the position, which can lose or repeat rows: `slot` for the slot's LSN, or a later LSN.
-        #[arg(long, value_name = "LSN|slot")]
-        at: Option<At>,
+        #[command(flatten)]
+        flags: InitArgs,
     },
     /// Sends each inserted row as a record, until SIGTERM. Exits with 1 if rows could be missing.
     Run {
         /// The name that `init` got.
         #[arg(value_parser = parse_name)]
         name: String,
-        /// The record's topic. {COLUMN} stands for that column's value.
-        #[arg(long, default_value = "outbox.event.{aggregatetype}", value_name = "TEMPLATE", value_parser = Template::parse)]
-        topic: Template,
-        /// The column with the record's key, or '' for none.
-        #[arg(long, default_value = "aggregateid", value_name = "COLUMN")]
-        key: String,
-        /// The column with the record's value.
-        #[arg(long, default_value = "payload", value_name = "COLUMN")]
-        value: String,
-        /// A column that becomes a header, or '' for none. The flag may be repeated.
-        #[arg(long, default_value = "id", value_name = "COLUMN[:NAME]")]
-        header: Vec<String>,
-        /// A column with a JSON object, each of whose members becomes a header.
-        #[arg(long, value_name = "COLUMN")]
-        headers: Option<String>,
+        #[command(flatten)]
+        mapping: Mapping,
+    },
+    /// Shows whether the relay runs, and why not. Exits with 1 unless it does.
+    Status {
+        /// The name that `init` got.
+        #[arg(value_parser = parse_name)]
+        name: String,
     },
 }
 
@@ -92,62 +95,48 @@ fn parse_name(name: &str) -> Result<String, String> {
     is_valid.then(|| name.to_owned()).ok_or_else(expected)
 }
 
-/// What both commands need to connect.
+/// What all commands need to connect.
 struct Relay<'a> {
     name: &'a str,
-    settings: Settings,
+    settings: Arc<Settings>,
     broker: &'a Broker,
-    options: Arc<Options>,
 }
 
 impl<'a> Relay<'a> {
     fn new(args: &'a RelayArgs, name: &'a str) -> Result<Self, String> {
-        let settings = Settings::read(args.postgres.as_deref(), |name| std::env::var(name).ok())?;
-        Ok(Self { name, settings, broker: &args.broker, options: kafka::options()? })
+        let (text, password_file) = (args.postgres.as_deref(), args.postgres_password_file.clone());
+        let settings = Settings::read(text, password_file, |name| std::env::var(name).ok())?;
+        kafka::options()?;
+        Ok(Self { name, settings: Arc::new(settings), broker: &args.broker })
+    }
+
+    fn postgres(&self) -> Result<Postgres, Failure> {
+        Postgres::connect(&self.settings, self.name)
     }
 
     /// Each `turn` begins at another of the bootstrap addresses.
     fn kafka(&self, turn: usize) -> Result<Kafka, Failure> {
-        Kafka::connect(&self.broker.bootstrap, turn, &self.options, self.name)
+        let options = kafka::options().map_err(|why| Failure::Passing(Cause::Katomic, why))?;
+        Kafka::connect(&self.broker.bootstrap, turn, &options, self.name)
     }
-}
-
-fn foreign_position(name: &str) -> Failure {
-    let remedy = format!(
-        "Check --postgres, or choose another name. After a major upgrade or a move of the database, run `katomic relay \
-         init {name} --at slot`, which loses the rows that were not relayed before."
-    );
-    Failure::stop(format!("the position of the relay {name} belongs to another database"), remedy)
-}
-
-fn foreign_slot(name: &str) -> Failure {
-    Failure::stop(format!("the slot {name} belongs to another database or program"), "Choose another name.")
 }
 
 pub(super) fn run(args: &RelayArgs) -> ExitCode {
-    end(execute(args), args.broker.json)
-}
-
-fn execute(args: &RelayArgs) -> Result<Output, String> {
-    match &args.command {
-        RelayCommand::Init { name, at } => init::init(&Relay::new(args, name)?, *at).map_err(|failure| match failure {
-            Failure::Passing(why) => why,
-            Failure::Stop(stop) => stop.message(name, None),
-        }),
-        RelayCommand::Run { name, topic, key, value, header, headers } => {
-            let named = |it: &String| {
-                let (column, name) = it.split_once(':').unwrap_or((it, it));
-                (column.to_owned(), name.to_owned())
-            };
-            let mapping = Mapping {
-                topic: topic.clone(),
-                key: key.clone(),
-                value: value.clone(),
-                headers: header.iter().filter(|it| !it.is_empty()).map(named).collect(),
-                json_headers: headers.clone().unwrap_or_default(),
-            };
+    let (RelayCommand::Init { name, .. } | RelayCommand::Run { name, .. } | RelayCommand::Status { name }) =
+        &args.command;
+    let mut is_well = true;
+    let result = Relay::new(args, name).and_then(|relay| match &args.command {
+        RelayCommand::Init { flags, .. } => init::init(&relay, flags).map_err(|failure| failure.message(name)),
+        RelayCommand::Run { mapping, .. } => {
             let _signals = signals::exit_at_once()?;
-            Err(run::run(&Relay::new(args, name)?, &mapping))
+            Err(run::run(&relay, mapping))
         }
-    }
+        RelayCommand::Status { .. } => {
+            let status = status::status(&relay).map_err(|failure| failure.message(name))?;
+            is_well = status.is_running();
+            Ok(status.output(name))
+        }
+    });
+    let code = end(result, args.broker.json);
+    if is_well { code } else { ExitCode::FAILURE }
 }

@@ -11,16 +11,16 @@
 //! After 5 s without a transaction, the relay writes a *marker* with `pg_logical_emit_message`. That becomes the
 //! anchor, so an idle table holds no log. The relay confirms an anchor to the slot only after another commit that began
 //! at least 5 s later. So the slot can refill the last seconds that Katomic's backup lacks.
-//!
-//! After a refused batch, the relay commits one database transaction at a time, and halves batches that are too large.
-//! So it stops only at a transaction that cannot be stored by itself.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::failure::{Stop, WayOn};
+use super::history::other_history;
 use super::position::{Anchor, Lsn};
-use super::records::Record;
+use super::records::{Fault, Record};
+pub(super) use caution::{Caution, LONG_TRANSACTION_TIMEOUT_MS, Refusal, Refused};
 
+mod caution;
 #[cfg(test)]
 mod schedules;
 #[cfg(test)]
@@ -28,16 +28,11 @@ mod scripts;
 
 /// Records are sent when this much waits.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-/// It is below the default of `max.message.bytes`.
-const BATCH_BYTES_MAX: usize = 1_000_000;
 /// After this long without a transaction, a marker lets the slot advance.
 const MARKER_AFTER_MS: u64 = 5_000;
 /// The slot keeps what was relayed this recently, because Katomic's backup may lack it.
 const CONFIRM_AFTER_MS: u64 = 5_000;
 const STATUS_EVERY_MS: u64 = 1_000;
-const TRANSACTION_TIMEOUT_MS: u64 = 60_000;
-/// The default of `transaction.max.timeout.ms`.
-const LONG_TRANSACTION_TIMEOUT_MS: u64 = 900_000;
 
 /// What has happened.
 #[derive(Debug)]
@@ -45,8 +40,9 @@ pub(super) enum Event {
     /// A transaction follows, which has this commit.
     Begin(Anchor),
     Row(Record),
-    /// A row cannot become a record, for this reason and with this remedy.
-    BadRow(String, String),
+    BadRow(Fault),
+    /// The stream has ended in an error that no new start cures.
+    Stop(Stop),
     End,
     /// PostgreSQL has sent every transaction that commits before this LSN.
     Keepalive(Lsn),
@@ -75,6 +71,8 @@ pub(super) struct Piece {
     pub records: Vec<Record>,
     /// The commit of the last of these transactions.
     pub anchor: Anchor,
+    /// The commit of the last of them that had rows.
+    pub last_row: Option<Anchor>,
     transactions: usize,
     bytes: usize,
 }
@@ -82,57 +80,17 @@ pub(super) struct Piece {
 impl Piece {
     /// Returns a transaction without records.
     pub fn of(anchor: Anchor) -> Self {
-        Self { records: Vec::new(), anchor, transactions: 1, bytes: 0 }
-    }
-}
-
-/// A batch that the broker would never take.
-#[derive(Debug)]
-pub(super) struct Refusal {
-    pub topic: String,
-    /// The row's id, if the batch has one record or the broker has named one.
-    pub id: Option<String>,
-    /// The batch's size, if it was too large and has several records.
-    pub divisible_bytes: Option<usize>,
-    pub error: String,
-}
-
-/// What a relay has learnt from its failed attempts.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Caution {
-    /// Up to this commit, each transaction goes alone, so that a refusal holds back no earlier one.
-    alone_until: Lsn,
-    batch_bytes: BTreeMap<String, usize>,
-    needs_long_timeout: bool,
-}
-
-impl Caution {
-    pub fn batch_bytes_max(&self, topic: &str) -> usize {
-        self.batch_bytes.get(topic).copied().unwrap_or(BATCH_BYTES_MAX)
+        Self { records: Vec::new(), anchor, last_row: None, transactions: 1, bytes: 0 }
     }
 
-    pub fn transaction_timeout_ms(&self) -> u64 {
-        if self.needs_long_timeout { LONG_TRANSACTION_TIMEOUT_MS } else { TRANSACTION_TIMEOUT_MS }
+    pub fn push(&mut self, record: Record) {
+        self.bytes += record.size_bytes();
+        self.records.push(record);
     }
 
-    /// Notes that a Kafka transaction has failed at this age.
-    pub fn note_failure(&mut self, age_ms: u64) {
-        self.needs_long_timeout |= age_ms >= TRANSACTION_TIMEOUT_MS / 2;
-    }
-
-    /// Notes that a batch of `piece` was refused. Returns a stop if no further attempt can do better.
-    pub fn note_refusal(&mut self, piece: &Piece, refusal: &Refusal) -> Option<Stop> {
-        let Refusal { topic, id, divisible_bytes, error } = refusal;
-        self.alone_until = self.alone_until.max(piece.anchor.lsn);
-        if let Some(bytes) = divisible_bytes {
-            self.batch_bytes.insert(topic.clone(), bytes / 2);
-        }
-        let row = id.as_ref().map_or("a row".to_owned(), |id| format!("the row with the id {id}"));
-        (divisible_bytes.is_none() && piece.transactions == 1).then(|| Stop {
-            cause: format!("the topic {topic} refuses {row}: {error}"),
-            remedy: "Change the topic's settings so that it takes the row, and start the relay again.".to_owned(),
-            way_on: WayOn::Past(piece.anchor.lsn),
-        })
+    /// Takes the records if they should be sent now.
+    pub fn take_if_full(&mut self) -> Option<Self> {
+        (self.bytes >= WAITING_BYTES_MAX).then(|| std::mem::replace(self, Self::of(self.anchor)))
     }
 }
 
@@ -168,22 +126,10 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Begins at the stored `anchor`, given the slot's confirmed LSN and the end of the log.
-    ///
-    /// # Errors
-    /// If PostgreSQL cannot send the anchor again. It would skip ahead without an error.
-    pub fn start(anchor: Anchor, (slot, log_end): (Lsn, Lsn), caution: &Caution, now_ms: u64) -> Result<Self, Stop> {
+    /// Begins at the `anchor` that [`History::resume`](super::history::History::resume) has returned.
+    pub fn start(anchor: Anchor, caution: &Caution, now_ms: u64) -> Self {
         let lsn = anchor.lsn;
-        if slot > lsn {
-            return Err(Stop::gap(format!(
-                "the slot is at {slot}, past the position {lsn}: it was created again or read by another program, or \
-                 Katomic has returned to older data"
-            )));
-        }
-        if log_end < lsn || (log_end == lsn && anchor.time.is_some()) {
-            return Err(other_history(format!("the log ends at {log_end}, before the position {lsn}")));
-        }
-        Ok(Self {
+        Self {
             place: if anchor.time.is_some() { Place::BeforeAnchor(anchor) } else { Place::Between },
             waiting: None,
             alone_until: caution.alone_until,
@@ -192,7 +138,7 @@ impl Progress {
             confirmed: None,
             active_ms: now_ms,
             status_ms: now_ms,
-        })
+        }
     }
 
     /// Returns the LSN for a status that PostgreSQL has asked for.
@@ -216,21 +162,21 @@ impl Progress {
             (Event::End, Place::InAnchor) => self.place = Place::Between,
             (Event::Begin(next), Place::Between) => self.place = Place::In { open: Piece::of(next), is_large: false },
             (Event::Row(record), Place::In { open, is_large }) => {
-                open.bytes += record.size_bytes();
-                open.records.push(record);
+                open.push(record);
                 let is_full = |waiting: &mut Piece| waiting.bytes + open.bytes >= WAITING_BYTES_MAX;
                 steps.extend(self.waiting.take_if(is_full).map(Step::Commit));
-                if open.bytes >= WAITING_BYTES_MAX {
+                if let Some(full) = open.take_if_full() {
                     *is_large = true;
-                    steps.push(Step::Produce(std::mem::replace(open, Piece::of(open.anchor))));
+                    steps.push(Step::Produce(full));
                 }
             }
-            (Event::BadRow(cause, remedy), place) => {
+            (Event::BadRow(fault), place) => {
                 // Between transactions, it is another program's message, which only a later LSN leaves out.
-                let way_on =
-                    if let Place::In { open, .. } = place { WayOn::Past(open.anchor.lsn) } else { WayOn::None };
-                steps.extend(self.waiting.take().map(Step::Commit));
-                steps.push(Step::Stop(Stop { cause, remedy, way_on }));
+                let commit = if let Place::In { open, .. } = place { Some(open.anchor.lsn) } else { None };
+                return self.on(Event::Stop(fault.stop(commit)), now_ms);
+            }
+            (Event::Stop(stop), _) => {
+                steps.extend(self.waiting.take().map(Step::Commit).into_iter().chain([Step::Stop(stop)]))
             }
             (Event::End, Place::In { .. }) => self.end(now_ms, &mut steps),
             _ => return Err("its messages are out of order"),
@@ -250,10 +196,12 @@ impl Progress {
             return;
         };
         self.active_ms = now_ms;
+        whole.last_row = (is_large || !whole.records.is_empty()).then_some(whole.anchor);
         if let Some(mut earlier) = self.waiting.take() {
             earlier.records.append(&mut whole.records);
             let (transactions, bytes) = (earlier.transactions + 1, earlier.bytes + whole.bytes);
-            whole = Piece { records: earlier.records, anchor: whole.anchor, transactions, bytes };
+            let last_row = whole.last_row.or(earlier.last_row);
+            whole = Piece { records: earlier.records, anchor: whole.anchor, last_row, transactions, bytes };
         }
         if is_large || whole.anchor.lsn <= self.alone_until {
             steps.push(Step::Commit(whole));
@@ -282,12 +230,6 @@ impl Progress {
 }
 
 fn missing(anchor: Anchor) -> Step {
-    Step::Stop(other_history(format!("the log lacks the last relayed transaction, which committed at {}", anchor.lsn)))
-}
-
-fn other_history(evidence: String) -> Stop {
-    Stop::gap(format!(
-        "{evidence}: PostgreSQL was restored, or a lagging standby was promoted, so the topics may have rows that the \
-         database has lost"
-    ))
+    let evidence = format!("the log lacks the last relayed transaction, which committed at {}", anchor.lsn);
+    Step::Stop(other_history(&evidence, WayOn::Restored))
 }

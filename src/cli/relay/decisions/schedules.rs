@@ -1,9 +1,11 @@
-//! Plays random schedules of crashes, lost responses and restores against models of PostgreSQL and Katomic.
+//! Plays random schedules of crashes, lost responses, restores and failovers against models of PostgreSQL and Katomic.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
+use crate::cli::relay::history::{History, Timeline};
+use crate::cli::relay::position::{Database, Position};
 use crate::testing::fuzz;
 
 #[derive(Clone, Debug)]
@@ -20,6 +22,8 @@ enum Move {
     Restore(u64),
     /// Another program reads the slot to its end.
     AdvanceSlot,
+    /// A standby with a copy of the slot is promoted, and lacks this many transactions.
+    Failover(usize),
 }
 
 fn moves() -> impl Strategy<Value = Vec<Move>> {
@@ -32,51 +36,80 @@ fn moves() -> impl Strategy<Value = Vec<Move>> {
         10 => any::<bool>().prop_map(Move::LoseResponse),
         6 => (0..8_000_u64).prop_map(Move::Restore),
         1 => Just(Move::AdvanceSlot),
+        8 => (0..4_usize).prop_map(Move::Failover),
     ];
     vec(one, 0..120)
 }
 
-/// A row is its transaction's LSN and its number there.
-type Row = (u64, usize);
+/// A row is its transaction's time and its number there.
+type Row = (i64, usize);
 
 #[derive(Default)]
 struct World {
     now_ms: u64,
-    /// The sizes of each transaction's rows. The first commits at LSN 1.
-    log: Vec<Vec<usize>>,
+    /// Each transaction's time, and the sizes of its rows. The first commits at LSN 1.
+    log: Vec<(i64, Vec<usize>)>,
+    /// How many transactions any timeline has had.
+    written: i64,
+    /// The first LSN of each timeline after the first.
+    forks: Vec<Lsn>,
     slot: Lsn,
     /// Katomic's commits, each with its time.
-    commits: Vec<(u64, Anchor, Vec<Row>)>,
+    commits: Vec<(u64, Position, Vec<Row>)>,
     /// The running attempt, with the LSN and the message of that transaction that come next, and its produced rows.
     attempt: Option<(Progress, (u64, usize), Vec<Row>)>,
     lost_response: Option<bool>,
     may_stop: bool,
     has_stopped: bool,
+    /// The relayed rows that the database has lost.
+    lost: Vec<Row>,
 }
 
 impl World {
+    fn write(&mut self, sizes: Vec<usize>) {
+        self.written += 1;
+        self.log.push((self.written, sizes));
+    }
+
+    fn history(&self) -> History {
+        History((1..).zip([Lsn(0)].iter().chain(&self.forks)).map(|(id, &first)| Timeline { id, first }).collect())
+    }
+
+    fn position(&self) -> Position {
+        let first = || Position::new(Database { system: 1, oid: 1 }, Default::default(), Anchor::at(Lsn(0)));
+        self.commits.last().map_or_else(first, |commit| commit.1.clone())
+    }
+
     fn next_message(&mut self) -> Option<Event> {
         let (_, (lsn, at), _) = self.attempt.as_mut()?;
-        let sizes = self.log.get(*lsn as usize - 1)?;
+        let (time, sizes) = self.log.get(*lsn as usize - 1)?;
         *at += 1;
         if *at == 1 {
-            return Some(Event::Begin(Anchor { lsn: Lsn(*lsn), time: Some(*lsn as i64) }));
+            return Some(Event::Begin(Anchor { lsn: Lsn(*lsn), time: Some(*time) }));
         }
         let Some(size) = sizes.get(*at - 2) else {
             (*lsn, *at) = (*lsn + 1, 0);
             return Some(Event::End);
         };
-        Some(Event::Row(Record { id: Some(format!("{lsn} {}", *at - 2)), ..Record::of_value(vec![0; *size]) }))
+        Some(Event::Row(Record { id: Some(format!("{time} {}", *at - 2)), ..Record::of_value(vec![0; *size]) }))
     }
 
     fn read(&mut self, count: usize) {
         if self.attempt.is_none() && !self.has_stopped {
-            let anchor = self.commits.last().map_or(Anchor { lsn: Lsn(0), time: None }, |commit| commit.1);
-            let ends = (self.slot, Lsn(self.log.len() as u64 + 1));
-            let started = Progress::start(anchor, ends, &Caution::default(), self.now_ms);
-            self.has_stopped = started.is_err();
+            let resumed = self.history().resume(&self.position(), self.slot, Lsn(self.log.len() as u64 + 1));
+            if let Err(Stop { way_on: WayOn::Fork(fork), .. }) = resumed {
+                // The operator follows the remedy, which is only printed if relayed rows were lost.
+                assert!(!self.lost.is_empty());
+                let mut position = Position::new(self.position().database, Default::default(), Anchor::at(fork));
+                position.timelines = self.history().leading_to(fork);
+                self.commits.push((self.now_ms, position, Vec::new()));
+                return self.read(count);
+            }
+            self.has_stopped = resumed.is_err();
             // Like PostgreSQL, the model skips ahead to the slot.
-            self.attempt = started.ok().map(|it| (it, (anchor.lsn.max(self.slot).0.max(1), 0), Vec::new()));
+            let next = |anchor: Anchor| (anchor.lsn.max(self.slot).0.max(1), 0);
+            let start = |anchor| (Progress::start(anchor, &Caution::default(), self.now_ms), next(anchor), Vec::new());
+            self.attempt = resumed.ok().map(start);
         }
         for _ in 0..count {
             let Some(event) = self.next_message() else { break };
@@ -96,12 +129,14 @@ impl World {
             match step {
                 Step::Produce(_) => {}
                 Step::Commit(piece) => {
-                    let (commit, lost) =
-                        ((self.now_ms, piece.anchor, std::mem::take(produced)), self.lost_response.take());
+                    let (rows, mut position) = (std::mem::take(produced), self.position());
+                    (position.anchor, position.last_row) = (piece.anchor, piece.last_row.or(position.last_row));
+                    position.timelines = self.history().leading_to(piece.anchor.lsn);
+                    let (commit, lost) = ((self.now_ms, position, rows), self.lost_response.take());
                     self.commits.extend(lost.unwrap_or(true).then_some(commit));
                     if lost.is_some() { self.attempt = None } else { self.on(Event::Committed) }
                 }
-                Step::Marker => self.log.push(Vec::new()),
+                Step::Marker => self.write(Vec::new()),
                 Step::Status(lsn) => self.slot = self.slot.max(lsn.unwrap_or_default()),
                 Step::Stop(_) => (self.attempt, self.has_stopped) = (None, true),
             }
@@ -110,7 +145,7 @@ impl World {
 
     fn play(&mut self, next: Move) {
         match next {
-            Move::Write(sizes) => self.log.push(sizes),
+            Move::Write(sizes) => self.write(sizes),
             Move::Read(count) => self.read(count),
             Move::Wait(ms) => self.now_ms += ms,
             Move::Crash => self.attempt = None,
@@ -121,17 +156,25 @@ impl World {
                 self.attempt = None;
             }
             Move::AdvanceSlot => (self.attempt, self.slot, self.may_stop) = (None, Lsn(self.log.len() as u64), true),
+            Move::Failover(count) => {
+                // A standby's copy of the slot is never past its log, and a promotion cannot take back an earlier one.
+                let least = self.slot.max(self.forks.last().copied().unwrap_or_default()).0.saturating_sub(1);
+                self.log.truncate(self.log.len().saturating_sub(count).max(least as usize));
+                self.forks.push(Lsn(self.log.len() as u64 + 1));
+                let kept = self.rows();
+                self.lost.extend(self.stored().into_iter().filter(|row| !kept.contains(row)));
+                self.attempt = None;
+            }
         }
     }
 
-    /// Returns the rows of the first `count` transactions.
-    fn rows(&self, count: usize) -> Vec<Row> {
-        let rows = |(lsn, sizes): (u64, &Vec<usize>)| (0..sizes.len()).map(move |number| (lsn, number));
-        (1..).zip(&self.log[..count]).flat_map(rows).collect()
+    fn rows(&self) -> Vec<Row> {
+        self.log.iter().flat_map(|(time, sizes)| (0..sizes.len()).map(|number| (*time, number))).collect()
     }
 
+    /// Returns the rows of the topics that the database has not lost.
     fn stored(&self) -> Vec<Row> {
-        self.commits.iter().flat_map(|commit| commit.2.clone()).collect()
+        self.commits.iter().flat_map(|commit| commit.2.clone()).filter(|row| !self.lost.contains(row)).collect()
     }
 }
 
@@ -143,12 +186,12 @@ proptest! {
         let mut world = World::default();
         for next in moves {
             world.play(next);
-            let relayed = world.commits.last().map_or(0, |commit| commit.1.lsn.0 as usize);
-            prop_assert_eq!(world.stored(), world.rows(relayed));
+            let (stored, rows) = (world.stored(), world.rows());
+            prop_assert!(rows.starts_with(&stored) && rows.get(stored.len()).is_none_or(|next| next.1 == 0));
         }
         world.lost_response = None;
         world.read(usize::MAX);
         prop_assert!(world.may_stop || !world.has_stopped);
-        prop_assert!(world.has_stopped || world.stored() == world.rows(world.log.len()));
+        prop_assert!(world.has_stopped || world.stored() == world.rows());
     }
 }

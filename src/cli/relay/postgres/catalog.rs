@@ -1,190 +1,127 @@
-//! All statements that the relay sends to PostgreSQL.
+//! The statements about the publication and its table.
 
-use std::str::FromStr;
+use postgres_protocol::escape::escape_literal;
 
-use postgres_protocol::escape::{escape_identifier, escape_literal};
-
-use super::connection::{Connection, Error, RESPONSE_WITHIN, Row};
-use super::login;
-use super::settings::Settings;
-use crate::cli::relay::failure::{Failure, Stop};
-use crate::cli::relay::position::{Database, Lsn};
+use super::Postgres;
+use super::connection::{Error, RESPONSE_WITHIN, Row, field, is_true};
+use super::log::Standbys;
+use super::pgoutput::{Column, Kind};
+use crate::cli::relay::failure::{Failure, Stop, WayOn};
+use crate::cli::relay::moves::Unguarded;
 use crate::cli::relay::publication::{Found, Publication};
+use crate::types::relay::Cause;
 
-const VERSION_MIN: u32 = 15_00_00;
-/// From this version on, a standby can keep a copy of a slot.
-const VERSION_WITH_FAILOVER: u32 = 17_00_00;
-
-/// They replace whatever the role or the database has set.
-const SESSION: &str = "SET search_path = pg_catalog; SET statement_timeout = 0; SET lock_timeout = 0; \
-                       SET idle_session_timeout = 0; SET client_min_messages = warning";
-/// The timeout makes the server release the slot of a relay that has vanished.
-const STREAM: &str = "SET wal_sender_timeout = '60s'; SET bytea_output = hex; SET DateStyle = ISO";
-const SERVER: &str = "SELECT current_setting('server_version_num'), pg_is_in_recovery(), current_setting('wal_level'), \
-                      current_setting('synchronous_standby_names'), oid FROM pg_database \
-                      WHERE datname = current_database()";
-/// It takes the publication's name, and the table's schema and name at `init`. It reads `pg_inherits`, because
-/// `pg_partition_tree` would wait for locks.
-const PREPARE_PUBLICATION: &str = "SET plan_cache_mode = force_generic_plan; SET jit = off;
-    PREPARE publication (name, name, name) AS
+/// Both statements take the publication's name. They read `pg_inherits`, because `pg_partition_tree` waits for locks.
+///
+/// `publication` also takes the schemas and the names that no other table may have. `moves` returns an [`Unguarded`] if
+/// a partitioned table lacks a trigger. `pg_depend` has the columns of each partition key, and of a trigger's condition.
+pub(super) const PREPARE: &str = "SET plan_cache_mode = force_generic_plan; SET jit = off; SET enable_seqscan = off;
+    PREPARE publication (name, name[], name[]) AS
     SELECT p.pubinsert AND NOT p.puballtables AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid),
-        r.oid, r.prrelid, n.nspname, c.relname, p.xmin, p.pubowner,
-        (SELECT t.oid FROM pg_class t JOIN pg_namespace s ON s.oid = t.relnamespace
-            WHERE s.nspname = $2 AND t.relname = $3 AND t.relkind IN ('r', 'p', 'f')),
+        r.oid, r.prrelid, n.nspname, c.relname, p.xmin, c.relkind <> 'p',
+        (SELECT min(w.schema || '.' || w.name) FROM unnest($2, $3) w (schema, name) WHERE (
+            SELECT oid <> r.prrelid AND relkind IN ('r', 'p', 'f') FROM pg_class
+            WHERE relname = w.name AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = w.schema))),
         (WITH RECURSIVE below AS (SELECT inhrelid FROM pg_inherits WHERE inhparent = r.prrelid
             UNION SELECT i.inhrelid FROM pg_inherits i JOIN below ON i.inhparent = below.inhrelid)
             SELECT min(inhrelid::regclass::text) FROM below WHERE (
-                SELECT relpersistence <> 'p' OR relkind = 'f' OR NOT relispartition FROM pg_class WHERE oid = inhrelid))
+                SELECT relpersistence <> 'p' OR relkind = 'f' OR NOT relispartition FROM pg_class WHERE oid = inhrelid)),
+        current_setting('synchronous_standby_names'), current_setting('application_name')
     FROM pg_publication p LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid
         LEFT JOIN pg_class c ON c.oid = r.prrelid LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
-    WHERE p.pubname = $1 LIMIT 2";
-/// It need not wait for a standby, because it is no application's commit.
-const MARKER: &str = "BEGIN READ WRITE; SET LOCAL synchronous_commit = local; \
-                      SELECT pg_logical_emit_message(true, 'katomic-relay', ''); COMMIT";
+    WHERE p.pubname = $1 LIMIT 2;
 
-/// A replication slot with the relay's name.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::cli::relay) struct Slot {
-    /// Whether it is a `pgoutput` slot of this database.
-    pub fits: bool,
-    pub is_in_use: bool,
-    /// None if the slot is invalid, so that it can send nothing.
-    pub confirmed: Option<Lsn>,
-}
-
-/// The two connections of one relay to a primary.
-pub(in crate::cli::relay) struct Postgres {
-    queries: Connection,
-    pub stream: Connection,
-    /// It has only the characters that a slot's name may have.
-    name: String,
-    version: u32,
-    pub database: Database,
-    /// Whether commits would wait for any replication connection.
-    pub awaits_any_standby: bool,
-}
-
-fn field<T: FromStr>(rows: &[Row], at: usize) -> Result<T, Error> {
-    rows.first().and_then(|row| row.get(at)?.parse().ok()).ok_or_else(|| Error::unexpected(b'D'))
-}
-
-fn is_true(rows: &[Row], at: usize) -> Result<bool, Error> {
-    Ok(field::<String>(rows, at)? == "t")
-}
+    PREPARE moves (name) AS
+    WITH RECURSIVE root AS (SELECT prrelid AS oid, prqual, partstrat FROM pg_publication p
+            JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_partitioned_table ON partrelid = prrelid
+            WHERE pubname = $1 LIMIT 1),
+        tree AS (SELECT oid FROM root UNION ALL SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = oid),
+        parents AS (SELECT oid, partdefid FROM tree JOIN pg_partitioned_table ON partrelid = oid),
+        keys AS (SELECT DISTINCT attname FROM parents
+            JOIN pg_depend ON classid = 'pg_class'::regclass AND objid = oid AND refobjid = oid AND deptype = 'i'
+            JOIN pg_attribute ON attrelid = oid AND attnum = objsubid),
+        guarded AS (SELECT attname FROM root JOIN pg_trigger t ON tgrelid = root.oid AND tgname = 'zz_katomic_relay'
+            JOIN pg_depend ON classid = 'pg_trigger'::regclass AND objid = t.oid AND refobjid = root.oid
+            JOIN pg_attribute ON attrelid = root.oid AND attnum = refobjsubid),
+        defaults AS (SELECT partdefid::regclass::text FROM parents WHERE partdefid <> 0 AND (SELECT tgenabled IN ('O', 'A')
+            FROM pg_trigger WHERE tgrelid = partdefid AND tgname = 'zz_katomic_relay_default') IS NOT TRUE)
+    SELECT json_build_object('table', oid::regclass::text, 'filter', pg_get_expr(prqual, oid),
+        'schema', (SELECT relnamespace::regnamespace::text FROM pg_class c WHERE c.oid = root.oid),
+        'keys', ARRAY(SELECT quote_ident(attname) FROM keys ORDER BY 1), 'defaults', ARRAY(TABLE defaults),
+        'lists', ARRAY(SELECT inhrelid::regclass::text FROM pg_inherits WHERE inhparent = oid AND partstrat = 'l'
+            ORDER BY inhrelid LIMIT 5))
+    FROM root WHERE EXISTS (TABLE defaults) OR EXISTS (SELECT FROM keys WHERE attname NOT IN (TABLE guarded))
+        OR EXISTS (SELECT FROM tree WHERE (SELECT tgenabled IN ('O', 'A') FROM pg_trigger
+            WHERE tgrelid = tree.oid AND tgname = 'zz_katomic_relay') IS NOT TRUE)";
 
 impl Postgres {
-    /// Connects to the first host that is a primary.
-    pub fn connect(settings: &Settings, name: &str) -> Result<Self, Failure> {
-        let mut reasons = Vec::new();
-        for (host, port) in &settings.hosts {
-            match Self::connect_to(settings, (host, *port), name) {
-                Err(Failure::Passing(why)) => reasons.push(format!("{why}, at {host}:{port}")),
-                result => return result,
-            }
-        }
-        Err(Failure::Passing(reasons.join("; ")))
-    }
-
-    fn connect_to(settings: &Settings, address: (&str, u16), name: &str) -> Result<Self, Failure> {
-        let mut queries = login::open(settings, address, false)?;
-        let server = queries.query(SERVER)?;
-        let (version, wal_level) = (field(&server, 0)?, field::<String>(&server, 2)?);
-        if version < VERSION_MIN {
-            let remedy = "Upgrade it to 15 or later, or use the polling script table_relay.py.";
-            return Err(Failure::stop(format!("PostgreSQL has the version {}", version / 1_00_00), remedy));
-        }
-        if is_true(&server, 1)? {
-            return Err(Failure::Passing("PostgreSQL is a standby".to_owned()));
-        }
-        if wal_level != "logical" {
-            let remedy = "Run `ALTER SYSTEM SET wal_level = logical`, and restart PostgreSQL. A managed service has a \
-                          setting for logical replication.";
-            return Err(Failure::stop(format!("PostgreSQL has wal_level={wal_level}"), remedy));
-        }
-        let mut stream = login::open(settings, address, true)?;
-        let system = field(&stream.query("IDENTIFY_SYSTEM")?, 0)?;
-        stream.query(&format!("{SESSION}; {STREAM}"))?;
-        queries.query(&format!("{SESSION}; {PREPARE_PUBLICATION}"))?;
-        let database = Database { system, oid: field(&server, 4)? };
-        let awaits_any_standby = field::<String>(&server, 3)?.contains('*');
-        Ok(Self { queries, stream, name: name.to_owned(), version, database, awaits_any_standby })
-    }
-
-    pub fn slot(&mut self) -> Result<Option<Slot>, Error> {
-        // Older versions lack the last column.
+    /// Returns the columns of the published table. A table that was dropped has none.
+    pub fn columns(&mut self, publication: &Publication) -> Result<Vec<Column>, Error> {
+        // From version 18 on, a publication can have stored generated columns.
         let rows = self.queries.query(&format!(
-            "SELECT database = current_database() AND plugin = 'pgoutput', active, confirmed_flush_lsn,
-                wal_status = 'lost' OR to_jsonb(s) ->> 'invalidation_reason' IS NOT NULL
-            FROM pg_replication_slots s WHERE slot_name = {}",
-            escape_literal(&self.name)
+            "SELECT attname, (WITH RECURSIVE base (oid, depth) AS (SELECT atttypid, 0 UNION ALL
+                    SELECT typbasetype, depth + 1 FROM pg_type JOIN base USING (oid) WHERE typtype = 'd')
+                    SELECT oid FROM base ORDER BY depth DESC LIMIT 1),
+                (prattrs IS NULL OR attnum = ANY (prattrs::int2[])) AND (attgenerated = ''
+                    OR attgenerated = 's' AND (prattrs IS NOT NULL OR to_jsonb(p) ->> 'pubgencols' = 's'))
+            FROM pg_publication_rel r JOIN pg_publication p ON p.oid = prpubid JOIN pg_attribute ON attrelid = prrelid
+            WHERE r.oid = {} AND attnum > 0 AND NOT attisdropped ORDER BY attnum",
+            publication.entry
         ))?;
-        if rows.is_empty() {
-            return Ok(None);
-        }
-        let confirmed = if is_true(&rows, 3)? { None } else { field(&rows, 2).ok() };
-        Ok(Some(Slot { fits: is_true(&rows, 0)?, is_in_use: is_true(&rows, 1)?, confirmed }))
+        let column = |row: &[Row]| {
+            let kind = if is_true(row, 2)? { Kind::of_type(field(row, 1)?) } else { Kind::Unpublished };
+            Ok(Column { name: field(row, 0)?, kind })
+        };
+        rows.chunks(1).map(column).collect()
     }
 
-    /// Waits for all open transactions, without a deadline. Returns the slot's LSN.
-    pub fn create_slot(&mut self) -> Result<Lsn, Error> {
-        let failover = if self.version >= VERSION_WITH_FAILOVER { ", failover => true" } else { "" };
-        let name = escape_literal(&self.name);
-        self.queries
-            .ask(&format!("SELECT lsn FROM pg_create_logical_replication_slot({name}, 'pgoutput'{failover})"))?;
-        field(&self.queries.rows(None)?, 0)
+    /// Returns whether the table has the constraint that `init` suggests.
+    pub fn has_topic_constraint(&mut self, table: u32) -> Result<bool, Error> {
+        let select = format!("SELECT FROM pg_constraint WHERE conrelid = {table} AND conname = 'katomic_relay_topic'");
+        Ok(!self.queries.query(&select)?.is_empty())
     }
 
-    pub fn drop_slot(&mut self) -> Result<(), Error> {
-        self.queries.query(&format!("SELECT pg_drop_replication_slot({})", escape_literal(&self.name))).map(drop)
-    }
-
-    pub fn log_end(&mut self) -> Result<Lsn, Error> {
-        field(&self.queries.query("SELECT pg_current_wal_flush_lsn()")?, 0)
-    }
-
-    pub fn write_marker(&mut self) -> Result<(), Error> {
-        self.queries.query(MARKER).map(drop)
-    }
-
-    /// Starts the stream with the transactions that commit at `lsn` or later.
-    pub fn start_stream(&mut self, lsn: Lsn) -> Result<(), Error> {
-        let name = escape_identifier(&self.name);
-        let options = format!("proto_version '1', publication_names '{name}', messages 'true'");
-        self.stream.query(&format!("START_REPLICATION SLOT {name} LOGICAL {lsn} ({options})")).map(drop)
-    }
-
-    /// Returns the names of a table's columns, without the generated ones if `only_written`.
-    pub fn columns(&mut self, table: u32, only_written: bool) -> Result<Vec<String>, Error> {
-        let rows = self.queries.query(&format!(
-            "SELECT attname FROM pg_attribute WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped
-                AND (attgenerated = '' OR NOT {only_written}) ORDER BY attnum"
-        ))?;
-        Ok(rows.into_iter().flatten().collect())
+    /// Checks the publication, and returns the values to keep. See [`Self::publication`].
+    pub fn check(&mut self, known: Option<&Publication>) -> Result<Publication, Failure> {
+        self.ask_for_publication(known)?;
+        Ok(self.publication(known)?.0)
     }
 
     /// Begins to check the publication. [`Self::publication`] must follow.
     pub fn ask_for_publication(&mut self, known: Option<&Publication>) -> Result<(), Error> {
-        let (schema, table) = known.map_or(("", ""), |known| (&known.schema, &known.name));
-        let arguments = [&self.name, schema, table].map(escape_literal).join(", ");
-        self.queries.ask(&format!("EXECUTE publication({arguments})"))
+        let names = known.into_iter().flat_map(Publication::names);
+        let (schemas, names): (Vec<_>, Vec<_>) = names.map(|it| (escape_literal(it.0), escape_literal(it.1))).unzip();
+        let (name, schemas, names) = (escape_literal(&self.name), schemas.join(", "), names.join(", "));
+        self.queries.ask(&format!("EXECUTE publication({name}, ARRAY[{schemas}]::name[], ARRAY[{names}]::name[])"))?;
+        if known.is_some_and(|it| it.is_plain) { Ok(()) } else { self.queries.ask(&format!("EXECUTE moves({name})")) }
     }
 
-    /// Returns the values for the next position, or a stop if rows may have been omitted since `known`.
-    pub fn publication(&mut self, known: Option<&Publication>) -> Result<Publication, Failure> {
+    /// Returns the values for the next position, or a stop if rows may have been omitted since `known`, or can move.
+    pub fn publication(&mut self, known: Option<&Publication>) -> Result<(Publication, Standbys), Failure> {
         let (rows, name) = (self.queries.rows(Some(RESPONSE_WITHIN))?, &self.name);
-        let create = format!("CREATE PUBLICATION {name} FOR TABLE outbox WITH (publish = 'insert')");
+        let is_plain = known.is_some_and(|it| it.is_plain);
+        let moves = if is_plain { Vec::new() } else { self.queries.rows(Some(RESPONSE_WITHIN))? };
         let checked = match rows.len() {
             0 => Err(format!("the database has no publication {name}")),
             1 if is_true(&rows, 0)? && field::<u32>(&rows, 1).is_ok() => found(&rows)?.compared_with(known),
             _ => Err(format!("the publication {name} does not publish the inserts of exactly one table")),
         };
-        checked.map_err(|cause| match known {
-            Some(_) => {
-                let gap = Stop::gap(cause);
-                Failure::Stop(Stop { remedy: format!("Make sure that it publishes the table. {}", gap.remedy), ..gap })
+        let publication = checked.map_err(|cause| match known {
+            Some(_) => Stop::gap(cause, WayOn::Unpublished).into(),
+            None => {
+                let create = format!("CREATE PUBLICATION {name} FOR TABLE outbox WITH (publish = 'insert')");
+                Failure::stop(
+                    Cause::Table,
+                    cause,
+                    format!("Give the table a publication of its own, as with `{create}`."),
+                )
             }
-            None => Failure::stop(cause, format!("Give the table a publication of its own, as with `{create}`.")),
-        })
+        })?;
+        if !moves.is_empty() {
+            let unguarded = serde_json::from_str::<Unguarded>(&field::<String>(&moves, 0)?);
+            return Err(unguarded.map_err(|_| Error::unexpected(b'D'))?.stop(name, known.is_some()));
+        }
+        Ok((publication, Standbys::of(&field::<String>(&rows, 9)?, &field::<String>(&rows, 10)?)))
     }
 }
 
@@ -195,8 +132,9 @@ fn found(rows: &[Row]) -> Result<Found, Error> {
         schema: field(rows, 3)?,
         name: field(rows, 4)?,
         xmin: field(rows, 5)?,
-        owner: field(rows, 6)?,
+        is_plain: is_true(rows, 6)?,
+        ..Publication::default()
     };
-    let unpublished_child = Some(field::<String>(rows, 8)?).filter(|name| !name.is_empty());
-    Ok(Found { publication, named: field(rows, 7).ok(), unpublished_child })
+    let name = |at| field::<String>(rows, at).map(|name| Some(name).filter(|name| !name.is_empty()));
+    Ok(Found { publication, taken: name(7)?, unpublished_child: name(8)? })
 }

@@ -1,6 +1,7 @@
 //! One blocking connection to PostgreSQL: its messages, its errors, and simple queries.
 
 use std::io::{self, Read, Write};
+use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -9,22 +10,26 @@ use postgres_protocol::message::frontend;
 use socket2::Socket;
 
 use crate::cli::output::{size, warn};
-use crate::cli::relay::failure::Failure;
+use crate::cli::relay::failure::{Failure, Stop, WayOn};
 use crate::config::escape;
+use crate::types::relay::Cause;
 
 /// The deadline of a query, and of unacknowledged bytes.
 pub(in crate::cli::relay) const RESPONSE_WITHIN: Duration = Duration::from_secs(60);
-/// The size limit of a row in the stream. `bytea` takes twice its size there.
+/// The size limit of a row as text. `bytea` takes twice its size there.
 const ROW_BYTES_MAX: usize = 128 << 20;
 /// The size limit of any other message, and of a query's result.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 const READ_BYTES: usize = 64 << 10;
 const COPY_DATA: u8 = b'd';
+const DATA_ROW: u8 = b'D';
+/// The SQLSTATE of a stream that has reached a time without its publication.
+pub(in crate::cli::relay) const UNDEFINED_OBJECT: &str = "42704";
 
 /// A socket, with or without TLS.
-pub(super) trait Stream: Read + Write {}
+pub(super) trait Stream: Read + Write + Send {}
 
-impl<T: Read + Write> Stream for T {}
+impl<T: Read + Write + Send> Stream for T {}
 
 /// A row of a result, as text. NULL is empty.
 pub(super) type Row = Vec<String>;
@@ -38,6 +43,7 @@ pub(in crate::cli::relay) enum Error {
     /// TLS or the login has failed in a way that no retry changes.
     #[error("{0}")]
     Login(String),
+    /// The connection skips the row, and can go on.
     #[error("a row has {}, and the relay reads at most {}", size(*.0 as u64), size(ROW_BYTES_MAX as u64))]
     RowTooLarge(usize),
     #[error("{0}")]
@@ -45,7 +51,7 @@ pub(in crate::cli::relay) enum Error {
 }
 
 impl Error {
-    pub(super) fn unexpected(tag: u8) -> Self {
+    pub fn unexpected(tag: u8) -> Self {
         Self::Other(format!("an unexpected or damaged message of type {}", tag.escape_ascii()))
     }
 
@@ -57,6 +63,11 @@ impl Error {
         };
         let message = Vec::from_iter(b"MDH".iter().copied().filter_map(field)).join("; ");
         Self::Server { state: field(b'C').unwrap_or_default(), message }
+    }
+
+    /// Returns whether a row cannot be read. Class 22 has the texts that are not valid in UTF-8.
+    pub fn is_about_row(&self) -> bool {
+        matches!(self, Self::RowTooLarge(_)) || self.state().starts_with("22")
     }
 
     /// Returns the SQLSTATE, or nothing.
@@ -85,13 +96,11 @@ impl From<Error> for Failure {
             "08P01" if cause.contains("startup parameter") => POOLER,
             "42601" | "42P05" | "26000" => POOLER,
             "42501" => RIGHTS,
-            "42704" => {
-                "If the publication was created again, drop the slot, and run `katomic relay init` with --at slot."
-            }
+            UNDEFINED_OBJECT if cause.contains("publication") => return Stop::gap(cause, WayOn::Unpublished).into(),
             state if state.starts_with("42") => "Remove the cause, and start the relay again.",
-            _ => return Self::Passing(cause),
+            _ => return Self::Passing(Cause::Postgres, cause),
         };
-        Self::stop(cause, remedy)
+        Self::stop(Cause::Postgres, cause, remedy)
     }
 }
 
@@ -103,11 +112,16 @@ pub(in crate::cli::relay) struct Connection {
     received: BytesMut,
     /// The space for one read.
     chunk: Vec<u8>,
+    /// What is left of a row that is too large.
+    skipped_bytes: usize,
+    /// Whether the server has sent a warning since the last statement.
+    pub(super) has_warned: bool,
 }
 
 impl Connection {
     pub(super) fn over(socket: Socket, stream: Box<dyn Stream>) -> Self {
-        Self { socket, stream, received: BytesMut::new(), chunk: vec![0; READ_BYTES] }
+        let (received, chunk) = (BytesMut::new(), vec![0; READ_BYTES]);
+        Self { socket, stream, received, chunk, skipped_bytes: 0, has_warned: false }
     }
 
     pub(super) fn send(&mut self, encode: impl FnOnce(&mut BytesMut) -> io::Result<()>) -> Result<(), Error> {
@@ -142,11 +156,19 @@ impl Connection {
 
     /// Returns the tag and the body of the next message that has arrived whole. Prints warnings.
     fn take(&mut self) -> Result<Option<(u8, Bytes)>, Error> {
+        let skipped = self.skipped_bytes.min(self.received.len());
+        self.received.advance(skipped);
+        self.skipped_bytes -= skipped;
         while let Some(header) = Header::parse(&self.received)? {
             let (tag, length) = (header.tag(), header.len() as usize);
             match tag {
-                COPY_DATA if length > ROW_BYTES_MAX => return Err(Error::RowTooLarge(length)),
-                _ if tag != COPY_DATA && length > ANSWER_BYTES_MAX => return Err(Error::unexpected(tag)),
+                COPY_DATA | DATA_ROW if length > ROW_BYTES_MAX => {
+                    self.skipped_bytes = 1 + length;
+                    return Err(Error::RowTooLarge(length));
+                }
+                _ if !matches!(tag, COPY_DATA | DATA_ROW) && length > ANSWER_BYTES_MAX => {
+                    return Err(Error::unexpected(tag));
+                }
                 _ if self.received.len() <= length => break,
                 _ => {}
             }
@@ -157,7 +179,10 @@ impl Connection {
             }
             match tag {
                 b'E' => return Err(Error::of_server(&body)),
-                b'N' => warn(&format!("PostgreSQL: {}", Error::of_server(&body))),
+                b'N' => {
+                    self.has_warned = true;
+                    warn(&format!("PostgreSQL: {}", Error::of_server(&body)));
+                }
                 // ParameterStatus and BackendKeyData.
                 b'S' | b'K' => {}
                 _ => return Ok(Some((tag, body))),
@@ -178,27 +203,41 @@ impl Connection {
         }
     }
 
+    /// Returns whether a message has arrived within this time, and leaves it unread.
+    pub(super) fn has_answered(&mut self, within: Duration) -> Result<bool, Error> {
+        Ok(!self.received.is_empty() || self.fill(within)?)
+    }
+
     /// Sends statements, whose result [`Self::rows`] reads.
     pub(super) fn ask(&mut self, sql: &str) -> Result<(), Error> {
+        self.has_warned = false;
         self.send(|out| frontend::query(sql, out))
     }
 
-    /// Reads until the server is ready again, or has begun the replication stream.
-    pub(super) fn rows(&mut self, within: Option<Duration>) -> Result<Vec<Row>, Error> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+    /// Returns the next row's message, or None when the server is ready again or has begun the replication stream.
+    pub(super) fn next_row(&mut self, within: Option<Duration>) -> Result<Option<Bytes>, Error> {
         loop {
-            let (tag, body) = self.receive(within)?;
-            bytes += 5 + body.len();
-            match tag {
-                _ if bytes > ANSWER_BYTES_MAX => return Err(Error::unexpected(tag)),
+            match self.receive(within)? {
                 // ReadyForQuery and CopyBothResponse.
-                b'Z' | b'W' => return Ok(rows),
-                b'D' => rows.push(data_row(body).ok_or_else(|| Error::unexpected(tag))?),
+                (b'Z' | b'W', _) => return Ok(None),
+                (DATA_ROW, body) => return Ok(Some(body)),
                 // RowDescription and CommandComplete.
-                b'T' | b'C' => {}
-                _ => return Err(Error::unexpected(tag)),
+                (b'T' | b'C', _) => {}
+                (tag, _) => return Err(Error::unexpected(tag)),
             }
         }
+    }
+
+    /// Reads a small result.
+    pub(super) fn rows(&mut self, within: Option<Duration>) -> Result<Vec<Row>, Error> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while let Some(body) = self.next_row(within)? {
+            bytes += 5 + body.len();
+            let texts =
+                texts(&body).filter(|_| bytes <= ANSWER_BYTES_MAX).ok_or_else(|| Error::unexpected(DATA_ROW))?;
+            rows.push(texts.iter().map(|text| String::from_utf8_lossy(text.unwrap_or(b"")).into_owned()).collect());
+        }
+        Ok(rows)
     }
 
     pub(super) fn query(&mut self, sql: &str) -> Result<Vec<Row>, Error> {
@@ -233,12 +272,23 @@ impl Drop for Connection {
     }
 }
 
-fn data_row(mut body: Bytes) -> Option<Row> {
-    let column = |body: &mut Bytes| {
-        let length = usize::try_from(body.try_get_i32().ok()?).unwrap_or(0);
-        (length <= body.len()).then(|| String::from_utf8_lossy(&body.split_to(length)).into_owned())
+/// Returns the columns of a DataRow, with None for NULL.
+pub(in crate::cli::relay) fn texts(mut body: &[u8]) -> Option<Vec<Option<&[u8]>>> {
+    let count = body.try_get_u16().ok()?;
+    let column = |_| match usize::try_from(body.try_get_i32().ok()?) {
+        Ok(length) => body.split_off(..length).map(Some),
+        Err(_) => Some(None),
     };
-    (0..body.try_get_u16().ok()?).map(|_| column(&mut body)).collect()
+    (0..count).map(column).collect()
+}
+
+/// Parses a column of the first row.
+pub(super) fn field<T: FromStr>(rows: &[Row], at: usize) -> Result<T, Error> {
+    rows.first().and_then(|row| row.get(at)?.parse().ok()).ok_or_else(|| Error::unexpected(DATA_ROW))
+}
+
+pub(super) fn is_true(rows: &[Row], at: usize) -> Result<bool, Error> {
+    Ok(field::<String>(rows, at)? == "t")
 }
 
 #[cfg(test)]

@@ -2,34 +2,64 @@
 //!
 //! PostgreSQL's manual describes both under "Streaming Replication Protocol" and "Logical Replication Message Formats".
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::cli::relay::position::{Anchor, Lsn};
 
-const BYTEA: u32 = 17;
+/// The built-in types whose text is not their content, each with its OID.
+const SPECIAL_TYPES: [(u32, &str, Kind); 7] = [
+    (17, "bytea", Kind::Bytea),
+    (26, "oid", Kind::Reference),
+    (1028, "_oid", Kind::Reference),
+    (27, "tid", Kind::Reference),
+    (1010, "_tid", Kind::Reference),
+    (1790, "refcursor", Kind::Reference),
+    (2201, "_refcursor", Kind::Reference),
+];
 /// The limit on the bytes of all tables' descriptions. Each partition has one, and a new start forgets them all.
 const DESCRIBED_BYTES_MAX: usize = 16 << 20;
 const DAMAGED: &str = "a message is damaged";
 
-/// A published column.
+/// What a column's text is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::cli::relay) enum Kind {
+    Text,
+    /// Bytes in hexadecimal.
+    Bytea,
+    /// It only refers to the content, as to a large object.
+    Reference,
+    /// The stream never has it.
+    Unpublished,
+}
+
+impl Kind {
+    /// Takes the OID of a type that is no domain.
+    pub fn of_type(oid: u32) -> Self {
+        SPECIAL_TYPES.iter().find(|special| special.0 == oid).map_or(Self::Text, |special| special.2)
+    }
+}
+
+/// A column of a table.
 #[derive(Debug, PartialEq)]
 pub(in crate::cli::relay) struct Column {
     pub name: String,
-    pub is_bytea: bool,
+    pub kind: Kind,
 }
 
 /// What the relay needs of a message.
 #[derive(Debug, PartialEq)]
 pub(in crate::cli::relay) enum Message<'a> {
     Begin(Anchor),
-    /// A row with the text of each column, or None for NULL.
-    Insert(&'a [Column], Vec<Option<&'a [u8]>>),
+    /// The OID, schema and name of a table whose rows follow.
+    Table(u32, &'a str, &'a str),
+    /// A row with its table's OID, and the text of each column or None for NULL.
+    Insert(u32, &'a [Column], Vec<Option<&'a [u8]>>),
     Commit,
     Keepalive {
         sent: Lsn,
         wants_reply: bool,
     },
-    /// A description, a marker, or a change other than an insert.
+    /// A type, a marker, or a change other than an insert.
     Other,
 }
 
@@ -78,8 +108,8 @@ impl<'a> Reader<'a> {
 #[derive(Debug, Default)]
 pub(in crate::cli::relay) struct Parser {
     tables: BTreeMap<u32, Vec<Column>>,
-    /// The domains over `bytea`.
-    byteas: BTreeSet<u32>,
+    /// The domains over the special types.
+    domains: BTreeMap<u32, Kind>,
     described_bytes: usize,
 }
 
@@ -103,16 +133,17 @@ impl Parser {
             b'B' => Message::Begin(Anchor { lsn: Lsn(from.u64()?), time: Some(from.u64()? as i64) }),
             b'C' => from.array::<25>().map(|_| Message::Commit)?,
             b'I' => {
-                let columns = self.tables.get(&from.u32()?)?;
+                let (table, columns) = self.tables.get_key_value(&from.u32()?)?;
                 (from.byte()? == b'N' && from.count()? == columns.len()).then_some(())?;
                 let texts = columns.iter().map(|_| from.text()).collect::<Option<_>>()?;
-                from.0.is_empty().then_some(Message::Insert(columns, texts))?
+                from.0.is_empty().then_some(Message::Insert(*table, columns, texts))?
             }
             b'R' => self.describe_table(from)?,
             b'Y' => {
                 // It names a domain's base type. The schema of the built-in types is empty.
                 let (oid, schema, name) = (from.u32()?, from.string()?, from.string()?);
-                if (schema, name) == ("", "bytea") && self.byteas.insert(oid) {
+                let special = SPECIAL_TYPES.iter().find(|special| (schema, name) == ("", special.1));
+                if special.is_some_and(|special| self.domains.insert(oid, special.2).is_none()) {
                     self.described_bytes += size_of::<Column>();
                 }
                 Message::Other
@@ -122,18 +153,19 @@ impl Parser {
         })
     }
 
-    fn describe_table(&mut self, mut from: Reader<'_>) -> Option<Message<'static>> {
-        let (oid, _schema, _name, _identity) = (from.u32()?, from.string()?, from.string()?, from.byte()?);
+    fn describe_table<'a>(&mut self, mut from: Reader<'a>) -> Option<Message<'a>> {
+        let (oid, schema, name, _identity) = (from.u32()?, from.string()?, from.string()?, from.byte()?);
         let mut columns = Vec::new();
         for _ in 0..from.count()? {
             let (_flags, name, kind, _modifier) = (from.byte()?, from.string()?, from.u32()?, from.u32()?);
-            columns.push(Column { name: name.to_owned(), is_bytea: kind == BYTEA || self.byteas.contains(&kind) });
+            let kind = self.domains.get(&kind).copied().unwrap_or_else(|| Kind::of_type(kind));
+            columns.push(Column { name: name.to_owned(), kind });
         }
         let bytes =
             |columns: &[Column]| 100 + columns.iter().map(|it| size_of::<Column>() + it.name.len()).sum::<usize>();
         self.described_bytes += bytes(&columns);
         self.described_bytes -= self.tables.insert(oid, columns).map_or(0, |replaced| bytes(&replaced));
-        Some(Message::Other)
+        Some(Message::Table(oid, schema, name))
     }
 }
 
@@ -169,12 +201,13 @@ mod tests {
 
     #[test]
     fn a_transaction_with_a_domain_over_bytea_is_parsed() {
-        let columns = [("id", false), ("body", true)].map(|(name, is_bytea)| Column { name: name.into(), is_bytea });
+        let columns =
+            [("id", Kind::Text), ("body", Kind::Bytea)].map(|(name, kind)| Column { name: name.into(), kind });
         let expected = [
             Message::Begin(Anchor { lsn: Lsn(7), time: Some(9) }),
             Message::Other,
-            Message::Other,
-            Message::Insert(&columns, vec![Some(b"ab"), None]),
+            Message::Table(5, "public", "outbox"),
+            Message::Insert(5, &columns, vec![Some(b"ab"), None]),
             Message::Commit,
             Message::Keepalive { sent: Lsn(8), wants_reply: true },
         ];

@@ -1,0 +1,98 @@
+//! Finds the latest point from which a relay can go on without skipping a row that the slot has.
+//!
+//! That is the anchor if the log has it, else the fork, else the last relayed row, else the slot's LSN.
+
+use std::time::Duration;
+
+use crate::cli::output::warn;
+use crate::cli::relay::failure::Failure;
+use crate::cli::relay::history::History;
+use crate::cli::relay::position::{Anchor, Lsn, Position};
+use crate::cli::relay::postgres::Postgres;
+use crate::cli::relay::postgres::connection::UNDEFINED_OBJECT;
+use crate::cli::relay::postgres::pgoutput::{self, Message, Parser};
+use crate::cli::relay::status::released_slot;
+
+const STATUS_EVERY: Duration = Duration::from_secs(1);
+const EXACT: &str = "It skips no row that the slot has, and repeats none.";
+
+/// What the stream has from an LSN on.
+struct Seen {
+    first: Option<Anchor>,
+    /// Before its first row, it reaches a time without the publication, which PostgreSQL before 18 cannot decode.
+    fails: bool,
+}
+
+/// Reads the stream from `lsn` to its first row, or to `end`.
+fn look(postgres: &mut Postgres, lsn: Lsn, end: Lsn) -> Result<Seen, Failure> {
+    postgres.start_stream(lsn)?;
+    let (mut parser, mut seen) = (Parser::default(), Seen { first: None, fails: false });
+    loop {
+        let bytes = match postgres.stream.next_in_stream(STATUS_EVERY) {
+            Ok(bytes) => bytes,
+            Err(error) if error.is_about_row() => break,
+            Err(error) if error.state() == UNDEFINED_OBJECT => break seen.fails = true,
+            Err(error) => return Err(error.into()),
+        };
+        match bytes.as_ref().map(|bytes| parser.parse(bytes)) {
+            Some(Ok(Message::Begin(next))) => drop(seen.first.get_or_insert(next)),
+            Some(Ok(Message::Keepalive { sent, .. })) if sent >= end => break,
+            None | Some(Ok(Message::Keepalive { .. })) => postgres.stream.send_in_stream(&pgoutput::status(None))?,
+            Some(Ok(Message::Insert(..)) | Err(_)) => break,
+            Some(Ok(_)) => {}
+        }
+    }
+    postgres.end_stream()?;
+    released_slot(postgres).map(|_| seen)
+}
+
+/// Returns the first LSN after `failing` from which the stream does not fail. The steps grow, and then halve.
+fn past_failure(postgres: &mut Postgres, mut failing: u64, end: Lsn) -> Result<Lsn, Failure> {
+    let (mut good, mut step) = (end.0, 1 << 12);
+    while good - failing > 1 {
+        let tried = failing + step.min((good - failing) / 2);
+        *(if look(postgres, Lsn(tried), end)?.fails { &mut failing } else { &mut good }) = tried;
+        step = step.saturating_mul(2);
+    }
+    Ok(Lsn(good))
+}
+
+/// Returns what going on at `lsn` loses or repeats.
+pub(super) fn cost_of(lsn: Lsn, old: Option<&Position>, history: &History) -> String {
+    let relayed = old.map(|old| history.fork(old).map_or(old.anchor, Anchor::at));
+    match relayed {
+        None => "It repeats the rows from there on that were relayed before.".to_owned(),
+        Some(relayed) if !relayed.is_beyond(lsn) && lsn.0 - relayed.lsn.0 <= 1 => EXACT.to_owned(),
+        Some(Anchor { lsn: last, .. }) if last < lsn => {
+            format!("The rows that committed after {last} and before {lsn} are left out, and none is repeated.")
+        }
+        Some(Anchor { lsn: last, .. }) => format!("It repeats the relayed rows that committed from there to {last}."),
+    }
+}
+
+/// Returns the point, and what going on there loses or repeats.
+pub(super) fn latest_safe(
+    postgres: &mut Postgres,
+    old: Option<&Position>,
+    slot: Lsn,
+) -> Result<(Anchor, String), Failure> {
+    warn("reading the slot, to find the latest safe point");
+    let (end, mut found) = (postgres.log_end()?.max(slot), None);
+    let candidates = old.map_or([None; 2], |old| match postgres.history.fork(old) {
+        Some(fork) => [Some(Anchor::at(fork)), None],
+        None => [Some(old.anchor), old.last_row],
+    });
+    for candidate in candidates.into_iter().flatten().filter(|it| slot <= it.lsn && !it.is_beyond(end)) {
+        if candidate.time.is_none() || look(postgres, candidate.lsn, end)?.first == Some(candidate) {
+            found = Some((candidate, EXACT.to_owned()));
+            break;
+        }
+    }
+    let (anchor, cost) = found.unwrap_or_else(|| (Anchor::at(slot), cost_of(slot, old, &postgres.history)));
+    let next = Lsn(anchor.lsn.0 + u64::from(anchor.time.is_some()));
+    if next >= end || !look(postgres, next, end)?.fails {
+        return Ok((anchor, cost));
+    }
+    let lsn = past_failure(postgres, next.0, end)?;
+    Ok((Anchor::at(lsn), format!("The rows that committed from {next} to there had no publication, and are left out.")))
+}
