@@ -1,5 +1,6 @@
 """An outbox table in PostgreSQL, a cluster, and `katomic relay` between them."""
 
+import json
 import os
 import re
 import shutil
@@ -16,6 +17,7 @@ from postgres import ROLE, Server
 
 NEWEST = "postgresql=18.6"
 TOPIC = "outbox.event.order"
+DEAD_LETTERS = "katomic-relay-orders-dead-letters"
 # Debezium's table, which the defaults are for.
 COLUMNS = "id uuid DEFAULT gen_random_uuid(), aggregatetype text DEFAULT 'order', aggregateid text, payload jsonb"
 PUBLISH = "CREATE PUBLICATION orders FOR TABLE outbox WITH (publish = 'insert')"
@@ -78,6 +80,26 @@ class Outbox:
         expect(done.stderr, done.returncode, 0)
         return done.stdout
 
+    def refusal(self, *words: str) -> str:
+        """Returns the one message of a command that fails."""
+        done = self.command(*words)
+        assert done.returncode == 1 and done.stderr.count("katomic: ") == 1 and "s3cret" not in done.stderr, done
+        return done.stderr
+
+    def status(self) -> dict[str, Any]:
+        done = self.command("status", "orders", "--json")
+        status: dict[str, Any] = json.loads(done.stdout)
+        expect("the exit code", done.returncode, int(status["state"] != "running"))
+        return status
+
+    def await_state(self, state: str) -> dict[str, Any]:
+        return self.case.wait(f"the state {state}", lambda: it if (it := self.status())["state"] == state else {}, 0.2)
+
+    def set(self, setting: str, value: str) -> None:
+        self.sql(f"ALTER SYSTEM SET {setting} = '{value}'")
+        self.sql("SELECT pg_reload_conf()")
+        self.case.wait(f"the new {setting}", lambda: self.sql(f"SHOW {setting}") == value, 0.05)
+
     def start(self, *flags: str) -> Process:
         self.starts += 1
         command = self.case.binary, "relay", "run", "orders", *flags
@@ -104,10 +126,25 @@ class Outbox:
         self.await_free_slot()
         return message
 
-    def go_on_as(self, message: str) -> None:
-        """Runs the command that a stop has printed."""
-        (at,) = re.findall(r"`katomic relay init orders --at (\S+)`", message)
-        self.init("--at", at)
+    def row_versions(self) -> dict[str, Any]:
+        """Returns something that each write to a table of the user changes."""
+        tables = self.sql("SELECT array_agg(relid::regclass::text) FROM pg_stat_user_tables") or []
+        return {it: self.sql(f"SELECT sum(hashtext(concat(xmin, xmax, ctid))) FROM {it}") for it in tables}
+
+    def go_on_as(self, message: str, *flags: str, containing: str = "") -> str:
+        """Runs the `init` that a message has printed, and returns its output. It must write to no table."""
+        (command,) = [it for it in re.findall(r"`katomic relay init orders( [^`]+)?`", message) if containing in it]
+        before, output = self.row_versions(), self.init(*command.split(), *flags)
+        expect("the tables", self.row_versions(), before)
+        return output
+
+    def run_printed(self, message: str, containing: str) -> None:
+        """Runs the statements with this text that a message has printed. They must write no row."""
+        statements = [it for it in re.findall(r"^    (\S.*;)$", message, re.MULTILINE) if containing in it]
+        assert statements, message
+        before = self.row_versions()
+        self.sql("".join(statements))
+        expect("the tables", self.row_versions(), before)
 
     def records(self, topic: str = TOPIC) -> list[Message]:
         found: list[Message] = []

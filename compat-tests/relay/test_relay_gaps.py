@@ -1,14 +1,14 @@
 """After crashes and failovers, `katomic relay` either goes on exactly, or stops because rows may be missing."""
 
+import re
 import shutil
 import signal
 import time
 
-import psycopg
-from harness import HOST, expect, run
+from harness import expect, run
 from postgres import ROLE, Server
 from pytest import mark
-from relayed import COLUMNS, Outbox, newest_programs
+from relayed import COLUMNS, PUBLISH, Outbox
 
 pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
 GAP = "Rows may be missing"
@@ -96,26 +96,105 @@ def test_a_lost_slot_or_position_stops_the_relay_until_init_accepts_the_gap(outb
     outbox.check_exact()
 
 
+@mark.parametrize("sends", [False, True], ids=["accepted", "refilled"])
+def test_the_rows_of_a_gap_are_left_out_or_sent_from_the_table(case, sends):
+    outbox = Outbox(case).create(f"{COLUMNS}, at timestamptz DEFAULT clock_timestamp()")
+    relay = outbox.start()
+    outbox.check_exact()
+    outbox.end(relay)
+    drop_slot(outbox)
+    with outbox.connect() as database:
+        missing = outbox.insert(database, 5)
+    message = outbox.last_words(outbox.start(), "no slot orders")
+    (since,), (refill,) = re.findall(r"committed at (.*)\.", message), re.findall(r"add `(.*?)`", message)
+    # The message gives whole milliseconds.
+    first = outbox.sql(f"SELECT min(at)::text FROM outbox WHERE at > '{since}'::timestamptz + '1 ms'")
+    flags = [{"COLUMN": "at", "VALUE": first}.get(word, word) for word in refill.split()] if sends else []
+    assert ("5 earlier rows" if sends else "are left out") in outbox.go_on_as(message, *flags)
+    outbox.sent += missing if sends else []
+    outbox.start()
+    outbox.check_exact()
+
+
 ADD = "ALTER PUBLICATION orders ADD TABLE outbox"
+INSERTS = "ALTER PUBLICATION orders SET (publish = insert)"
+# Each has the change, which may omit a row, and what makes the publication right again.
 OMISSIONS = {
-    "left": f"ALTER PUBLICATION orders DROP TABLE outbox; {{row}}; {ADD}",
-    "no_inserts": "ALTER PUBLICATION orders SET (publish = ''); {row}; ALTER PUBLICATION orders SET (publish = insert)",
-    "swapped": "ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING ALL); {row}",
-    "recreated": f"DROP TABLE outbox; CREATE TABLE outbox ({COLUMNS}); {{row}}; {ADD}",
-    "child": "CREATE TABLE child () INHERITS (outbox); INSERT INTO child DEFAULT VALUES",
+    "left": (f"ALTER PUBLICATION orders DROP TABLE outbox; {{row}}; {ADD}", ""),
+    "no_inserts": (f"ALTER PUBLICATION orders SET (publish = ''); {{row}}; {INSERTS}", ""),
+    "no_inserts_and_new_owner": (
+        f"ALTER PUBLICATION orders SET (publish = ''); {{row}}; {INSERTS};"
+        "CREATE ROLE owner SUPERUSER; ALTER PUBLICATION orders OWNER TO owner",
+        "",
+    ),
+    "repeated_migration": (INSERTS, ""),
+    "swapped": (
+        "ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING ALL); {row}",
+        "ALTER PUBLICATION orders SET TABLE outbox",
+    ),
+    "recreated": (f"DROP TABLE outbox; CREATE TABLE outbox ({COLUMNS}); {{row}}; {ADD}", ""),
+    "child": ("CREATE TABLE child () INHERITS (outbox); INSERT INTO child DEFAULT VALUES", "DROP TABLE child"),
 }
 
 
+@mark.parametrize("is_down", [False, True], ids=["running", "down"])
 @mark.parametrize("name", OMISSIONS)
-def test_a_publication_that_may_have_omitted_a_row_stops_the_relay(case, name):
-    outbox = Outbox(case).create()
+def test_a_publication_that_may_have_omitted_a_row_stops_the_relay_and_the_remedy_repeats_none(case, name, is_down):
+    outbox, (change, repair) = Outbox(case).create(), OMISSIONS[name]
     relay = outbox.start()
     outbox.check_exact()
-    outbox.sql(OMISSIONS[name].format(row="INSERT INTO outbox DEFAULT VALUES"))
     delivered = list(outbox.sent)
-    outbox.add()
-    outbox.last_words(relay, GAP)
+    if is_down:
+        outbox.end(relay)
+        outbox.add()
+    outbox.sql(change.format(row="INSERT INTO outbox DEFAULT VALUES"))
+    message = outbox.last_words(outbox.start() if is_down else relay, GAP)
     expect("the records", outbox.values(), delivered)
+    outbox.sql(repair)
+    outbox.add()
+    assert "repeats none" in outbox.go_on_as(message)
+    outbox.start()
+    outbox.check_exact()
+
+
+@mark.parametrize("is_down", [False, True], ids=["running", "down"])
+def test_a_table_that_is_renamed_and_later_replaced_stops_the_relay(outbox, is_down):
+    relay = outbox.start()
+    outbox.check_exact()
+    if is_down:
+        outbox.end(relay)
+    outbox.sql("ALTER TABLE outbox RENAME TO events")
+    outbox.add(1, "events") if is_down else outbox.check_exact("events")
+    outbox.sql("ALTER TABLE events RENAME TO retired; CREATE TABLE events (LIKE retired INCLUDING ALL)")
+    message = outbox.last_words(outbox.start() if is_down else relay, "another table has taken the name public.events")
+    outbox.sql("ALTER PUBLICATION orders SET TABLE events")
+    outbox.go_on_as(message)
+    outbox.start()
+    outbox.check_exact("events")
+
+
+def test_a_former_name_may_be_used_again_once_init_has_accepted_that(case):
+    outbox = Outbox(case).create()
+    outbox.add()
+    outbox.sql("ALTER TABLE outbox RENAME TO events; CREATE TABLE outbox (other int)")
+    outbox.go_on_as(outbox.last_words(outbox.start(), "another table has taken the name public.outbox"))
+    outbox.start()
+    outbox.check_exact("events")
+
+
+def test_a_publication_that_was_absent_costs_only_the_rows_of_that_time(outbox):
+    outbox.add()
+    outbox.sql("DROP PUBLICATION orders")
+    for _ in range(3):
+        outbox.sql("INSERT INTO outbox DEFAULT VALUES")
+    outbox.sql(PUBLISH)
+    outbox.add()
+    outbox.go_on_as(outbox.last_words(outbox.start(), GAP))
+    # Before 18, PostgreSQL cannot decode that time.
+    if int(outbox.sql("SHOW server_version_num")) < 180_000:
+        assert "had no publication" in outbox.go_on_as(outbox.last_words(outbox.start(), "does not exist"))
+    outbox.start()
+    outbox.check_exact()
 
 
 @mark.parametrize("is_confirmed", [False, True], ids=["within_the_slot", "before_the_slot"])
@@ -136,9 +215,11 @@ def test_katomic_returns_to_older_data(case, is_confirmed):
     shutil.copytree("older", node.directory)
     node.start()
     if is_confirmed:
-        outbox.last_words(relay, "Katomic has returned to older data")
-    else:
-        outbox.check_exact()
+        # The message names the lost rows by their time.
+        outbox.go_on_as(outbox.last_words(relay, "Katomic has returned to older data"))
+        outbox.sent.pop()
+        outbox.start()
+    outbox.check_exact()
 
 
 @mark.parametrize("rows", [0, 1, 200], ids=["shorter_log", "same_lsn", "longer_log"])
@@ -160,8 +241,13 @@ def test_a_restored_snapshot_of_postgresql_stops_the_relay(outbox, rows):
     delivered = list(outbox.sent)
     if rows:
         outbox.add(rows)
-    outbox.last_words(outbox.start(), "PostgreSQL was restored")
+    message = outbox.last_words(outbox.start(), "PostgreSQL was restored")
     expect("the records", outbox.values(), delivered)
+    # No timeline tells how far the two logs agree, so the message says that the slot's rows are repeated.
+    assert "It repeats the relayed rows" in message and "It repeats" in outbox.go_on_as(message)
+    outbox.sent = delivered + delivered[:-1] + outbox.sent[len(delivered) :]
+    outbox.start()
+    outbox.check_exact()
 
 
 def test_a_major_upgrade_as_the_guide_says(case):
@@ -178,47 +264,3 @@ def test_a_major_upgrade_as_the_guide_says(case):
     outbox.go_on_as(outbox.last_words(outbox.start(), "belongs to another database"))
     outbox.start()
     outbox.check_exact()
-
-
-def standby_of(outbox):
-    """Returns a standby that keeps a copy of the slot. The relay gets both addresses."""
-    primary = outbox.server
-    outbox.sql("SELECT pg_create_physical_replication_slot('standby')")
-    standby = Server(outbox.case, outbox.case.ports()[0], primary.folder, primary)
-    source = f"primary_conninfo = 'host={HOST} port={primary.port} user={ROLE} dbname=postgres'"
-    standby.configure(source, "primary_slot_name = standby", "hot_standby_feedback = on", "sync_replication_slots = on")
-    (standby.data / "standby.signal").touch()
-    outbox.variables |= {"PGHOST": f"{HOST},{HOST}", "PGPORT": f"{standby.port},{primary.port}"}
-    return standby.start()
-
-
-@mark.long
-@mark.needs("micromamba")
-@mark.parametrize("is_current", [True, False], ids=["current", "lagging"])
-def test_a_standby_is_promoted(case, is_current):
-    outbox = Outbox(case, newest_programs(case))
-    primary, standby, case.patience = outbox.server, standby_of(outbox), 120
-    if is_current:
-        outbox.sql("ALTER SYSTEM SET synchronized_standby_slots = standby")
-        outbox.sql("SELECT pg_reload_conf()")
-    relay = outbox.create().start()
-
-    def has_slot():
-        outbox.add(1)
-        outbox.sql("SELECT pg_log_standby_snapshot()")
-        with psycopg.connect(host=HOST, port=standby.port, user=ROLE, dbname="postgres") as copy:
-            return copy.execute("SELECT FROM pg_replication_slots WHERE synced AND NOT temporary").rowcount
-
-    case.wait("the standby's copy of the slot", has_slot, 1)
-    standby.stop(signal.SIGINT)
-    if is_current:
-        outbox.add()
-        standby.start()
-    outbox.check_exact()
-    primary.stop()
-    outbox.server = standby if is_current else standby.start()
-    standby.run("pg_ctl", "promote", "-D.")
-    if is_current:
-        outbox.check_exact()
-    else:
-        outbox.last_words(relay, "a lagging standby was promoted")

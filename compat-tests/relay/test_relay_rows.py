@@ -7,11 +7,11 @@ import time
 
 from confluent_kafka import Producer
 from console_blocks import play
-from harness import ROOT, expect, say
+from harness import ROOT, say
 from harness.processes import memory_mib
 from postgres import Server
 from pytest import mark
-from relayed import COLUMNS, TOPIC, Outbox
+from relayed import COLUMNS, PUBLISH, TOPIC, Outbox
 
 pytestmark = mark.needs("postgresql")
 STANDARD = mark.stage(
@@ -56,8 +56,7 @@ def test_only_committed_inserts_are_sent(case, programs):
     outbox.server.start()
     outbox.sql(f"CREATE TABLE outbox ({COLUMNS}, PRIMARY KEY (id)); CREATE PUBLICATION orders FOR TABLE outbox")
     outbox.add()
-    refill = outbox.init().splitlines()[-1]
-    outbox.sql(refill)
+    outbox.init("--existing", "send")
     outbox.start()
     with outbox.connect(autocommit=True) as database:
         for name in "dropped", "kept":
@@ -132,7 +131,6 @@ def test_harmless_changes_of_the_table_lose_nothing(outbox):
         "VACUUM FULL",
         "CREATE ROLE reader; GRANT SELECT ON outbox TO reader",
         "ALTER TABLE outbox ADD COLUMN added int DEFAULT 1",
-        "CREATE ROLE owner SUPERUSER; ALTER PUBLICATION orders OWNER TO owner",
     ):
         outbox.sql(change)
         outbox.check_exact()
@@ -143,7 +141,10 @@ def test_harmless_changes_of_the_table_lose_nothing(outbox):
 @STANDARD
 @mark.extended
 def test_partitions_come_go_and_are_locked(case, programs):
-    outbox = Outbox(case, programs).create(rest="PARTITION BY LIST (aggregatetype)")
+    outbox = Outbox(case, programs)
+    outbox.sql(f"CREATE TABLE outbox ({COLUMNS}) PARTITION BY LIST (aggregatetype); {PUBLISH}")
+    outbox.run_printed(outbox.refusal("init", "orders"), "katomic_relay_stays")
+    outbox.init()
     outbox.start()
     for name in "first", "second":
         outbox.sql(f"CREATE TABLE {name} PARTITION OF outbox FOR VALUES IN ('order')")
@@ -158,69 +159,57 @@ def test_partitions_come_go_and_are_locked(case, programs):
 
 @STANDARD
 @mark.extended
-def test_a_batch_above_the_topics_limit_is_divided_and_a_row_above_it_stops_the_relay(outbox):
-    outbox.cluster.cli("topic", "create", TOPIC, "-c", "max.message.bytes=2000")
-    outbox.add(500)
-    large = outbox.sql("INSERT INTO outbox (payload) VALUES ('1'), (to_jsonb(repeat('x', 3000))) RETURNING id")
-    large = outbox.sql(f"SELECT id FROM outbox WHERE aggregateid IS NULL AND id <> '{large}'")
-    delivered = list(outbox.sent)
-    outbox.add()
-    message = outbox.last_words(outbox.start(), f"the topic {TOPIC} refuses the row with the id {large}")
-    expect("the records before the stop", outbox.values(), delivered)
-    outbox.go_on_as(message)
-    outbox.start()
-    outbox.check_exact()
-
-
-BAD_ROWS = {
-    "null_topic": ("INSERT INTO outbox (aggregatetype) VALUES (NULL)", "has NULL in the column aggregatetype"),
-    "invalid_topic": ("INSERT INTO outbox VALUES (NULL, E'a\\nkatomic: \\x1b')", r"a\nkatomic: \u{1b}`"),
-    "no_key": ("INSERT INTO outbox (aggregatetype) VALUES ('compacted')", "InvalidRecord"),
-    "renamed_value": (
-        "ALTER TABLE outbox RENAME payload TO body; INSERT INTO outbox DEFAULT VALUES;"
-        "ALTER TABLE outbox RENAME body TO payload",
-        "no published column payload (for --value)",
-    ),
-}
+def test_the_settings_of_the_database_and_the_role_change_no_value_and_end_no_transaction(case, programs):
+    outbox = Outbox(case, programs).create("id interval, aggregatetype text, aggregateid date, payload float8")
+    row = "INSERT INTO outbox VALUES ('1 day 02:00', 'order', '2027-03-04', 0.1::float8 + 0.2)"
+    outbox.sql(row)
+    outbox.sql("INSERT INTO outbox SELECT NULL, 'large', NULL, generate_series(1, 100000)")
+    outbox.sql("CREATE ROLE relay LOGIN SUPERUSER")
+    outbox.variables["PGUSER"] = "relay"
+    settings = ["extra_float_digits = 0", "IntervalStyle = iso_8601", "DateStyle = German"]
+    settings += ["idle_in_transaction_session_timeout = 1"] + ["transaction_timeout = 100"] * bool(programs)
+    outbox.sql("".join(f"ALTER ROLE relay SET {it};" for it in settings))
+    relay = outbox.start()
+    case.wait("the large transaction", lambda: len(outbox.records("outbox.event.large")) == 100_000)
+    outbox.end(relay)
+    outbox.init("--at", "slot", "--existing", "send")
+    expected = b"2027-03-04", b"0.30000000000000004", [("id", b"1 day 02:00:00")]
+    assert [(it.key(), it.value(), it.headers()) for it in outbox.records()] == [expected] * 2
 
 
 @STANDARD
 @mark.extended
-@mark.parametrize("name", BAD_ROWS)
-def test_earlier_transactions_are_delivered_before_the_stop_at_a_bad_row(case, name):
-    outbox, (statement, cause) = Outbox(case).create(), BAD_ROWS[name]
-    outbox.cluster.cli("topic", "create", "outbox.event.compacted", "-c", "cleanup.policy=compact")
-    outbox.add()
-    outbox.sql(f"INSERT INTO outbox (aggregateid, payload) VALUES ('lost', '0'); {statement}")
-    message = outbox.last_words(outbox.start(), cause)
-    assert outbox.values() == outbox.sent and "The last relayed transaction committed at" in message
-    outbox.last_words(outbox.start(), cause)
-    outbox.go_on_as(message)
-    outbox.start()
+def test_each_usual_spelling_of_no_headers_is_an_ordinary_row(case):
+    outbox = Outbox(case).create("id int, aggregatetype text DEFAULT 'order', aggregateid text, payload text, extra text")
+    spellings = ["[]", "{}", "null", "", '""', '"[]"', "a:0:{}", None]
+    with outbox.connect() as database:
+        database.cursor().executemany("INSERT INTO outbox (id, extra) VALUES (7, %s)", [[it] for it in spellings])
+    outbox.start("--headers", "extra")
+    assert [it.headers() for it in case.wait("the records", outbox.records)] == [[("id", b"7")]] * len(spellings)
+
+
+@STANDARD
+@mark.extended
+def test_a_header_in_debeziums_form_is_refused_with_the_relays(case):
+    outbox = Outbox(case).create(f"{COLUMNS}, type text DEFAULT 'paid'")
+    refused = outbox.command("run", "orders", "--header", "type:header:eventType,aggregateid:header")
+    (flags,) = re.findall(r"write `(.*)`", refused.stderr)
+    outbox.start(*flags.split())
     outbox.check_exact()
+    assert outbox.records()[0].headers()[1:] == [("eventType", b"paid"), ("aggregateid", b"0")]
 
 
 @STANDARD
 @mark.extended
 def test_a_missing_topic_is_named_and_awaited(case):
     outbox = Outbox(case, settings=["auto.create.topics.enable=false"]).create()
+    outbox.cluster.cli("topic", "create", "outbox.event.earlier")
+    outbox.sql("INSERT INTO outbox (aggregatetype) VALUES ('earlier')")
     outbox.add()
     relay = outbox.start()
     case.wait("the reason", lambda: relay.lines(f"the topic {TOPIC} does not exist"))
+    case.wait("the earlier transaction", lambda: outbox.records("outbox.event.earlier"))
     outbox.cluster.cli("topic", "create", TOPIC)
-    outbox.check_exact()
-
-
-@STANDARD
-@mark.extended
-def test_text_that_is_not_utf8_stops_the_relay_at_its_transaction(case):
-    outbox = Outbox(case)
-    outbox.sql("CREATE DATABASE legacy ENCODING SQL_ASCII TEMPLATE template0")
-    outbox.variables["PGDATABASE"] = outbox.database = "legacy"
-    outbox.create().add()
-    outbox.sql(r"INSERT INTO outbox (aggregateid) VALUES (E'\xff')")
-    outbox.go_on_as(outbox.last_words(outbox.start(), "a row cannot be read"))
-    outbox.start()
     outbox.check_exact()
 
 

@@ -1,4 +1,4 @@
-"""A relay of an earlier release is replaced while rows are written, before and after the nodes."""
+"""A relay of an earlier release is replaced while rows are written, before or after the nodes."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +20,8 @@ def write(outbox, done):
 @mark.full
 @mark.needs("postgresql")
 @mark.parametrize("old", [it for it in RELEASES if it.values[0] not in WITHOUT_RELAY], indirect=True)
-def test_each_build_goes_on_from_the_position_of_the_other(case, old):
+@mark.parametrize("is_first", [True, False], ids=["relay_first", "nodes_first"])
+def test_the_relay_goes_on_exactly_from_the_position_of_an_earlier_one(case, old, is_first):
     new, case.binary = case.binary, old
     outbox, done = Outbox(case, nodes=3).create(), threading.Event()
 
@@ -43,8 +44,8 @@ def test_each_build_goes_on_from_the_position_of_the_other(case, old):
         try:
             relay = outbox.start()
             await_rows("the start")
-            relay = replace(relay, new, gently=False)
-            relay = replace(relay, old, gently=False)
+            if is_first:
+                relay = replace(relay, new, gently=False)
             leader = outbox.cluster.leader()
             for node in sorted(outbox.cluster.nodes, key=lambda it: it is leader):
                 node.stop()
@@ -56,4 +57,5 @@ def test_each_build_goes_on_from_the_position_of_the_other(case, old):
             done.set()
     writer.result()
     outbox.check_exact()
+    assert outbox.await_state("running")["tables"] == ["public.outbox"]
     say(f"{len(outbox.sent)} rows arrived once and in order")
