@@ -41,7 +41,7 @@ services:
 
   init:
     <<: *relay
-    command: [relay, init, orders]
+    command: [relay, init, orders, --existing=send]
     depends_on:
       postgres: {condition: service_healthy}
       katomic: {condition: service_healthy}

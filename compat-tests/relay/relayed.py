@@ -140,7 +140,7 @@ class Outbox:
 
     def run_printed(self, message: str, containing: str) -> None:
         """Runs the statements with this text that a message has printed. They must write no row."""
-        statements = [it for it in re.findall(r"^    (\S.*;)$", message, re.MULTILINE) if containing in it]
+        statements = [it for it in re.findall(r"^ +(\S.*;)$", message, re.MULTILINE) if containing in it]
         assert statements, message
         before = self.row_versions()
         self.sql("".join(statements))

@@ -41,6 +41,8 @@ const EXAMPLES: &[&str] = &[
     "katomic link status",
     "katomic link promote --dry-run",
     "katomic relay init orders --postgres postgresql://relay@localhost/shop",
+    "katomic relay init orders --existing send --order-by created_at",
+    "katomic relay status orders",
     "katomic relay run orders --postgres postgresql://relay@localhost/shop",
     "katomic relay run orders --topic orders --key customer --value body --header id:event-id",
     "katomic rpk topic create orders -p 6",

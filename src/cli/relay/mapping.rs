@@ -1,6 +1,6 @@
 //! The flags that say which columns become which parts of a record, and whether a table suits them. It is pure.
 
-use clap::Args;
+use clap::{Args, FromArgMatches};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::postgres::pgoutput::{Column, Kind};
@@ -11,7 +11,7 @@ use crate::config::topic_name;
 const PLACEMENTS: [&str; 3] = ["header", "envelope", "partition"];
 
 /// A topic's name with `{COLUMN}` in it. Texts and columns alternate, beginning and ending with a text.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Template(pub Vec<String>);
 
 impl Template {
@@ -49,7 +49,7 @@ impl Template {
 }
 
 /// A column with its header's name.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Header {
     pub column: String,
     pub name: String,
@@ -75,7 +75,7 @@ impl Header {
 }
 
 // An empty name stands for no column. A doc comment here would replace the help text of each command.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, PartialEq)]
 pub(super) struct Mapping {
     /// The record's topic. {COLUMN} stands for that column's value.
     #[arg(long, default_value = "outbox.event.{aggregatetype}", value_name = "TEMPLATE", value_parser = Template::parse)]
@@ -92,6 +92,13 @@ pub(super) struct Mapping {
     /// A column with a JSON object, each of whose members becomes a header.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "COLUMN")]
     pub headers: String,
+}
+
+impl Default for Mapping {
+    fn default() -> Self {
+        let no_flags = Self::augment_args(clap::Command::new("run")).get_matches_from(["run"]);
+        Self::from_arg_matches(&no_flags).expect("every flag has a default")
+    }
 }
 
 impl Mapping {

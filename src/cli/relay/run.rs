@@ -101,7 +101,8 @@ pub(super) fn run(relay: &Relay<'_>, mapping: &Mapping) -> String {
             }
             Failure::Passing(cause, why) if runner.pause > PAUSES.0 => {
                 if noted.is_none_or(|noted| noted.elapsed() >= NOTE_EVERY) {
-                    noted = status::note(relay, turn, State::Waiting, cause, &why).then(Instant::now);
+                    status::note(relay, turn, State::Waiting, cause, &why);
+                    noted = Some(Instant::now());
                 }
                 why
             }

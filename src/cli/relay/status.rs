@@ -36,8 +36,8 @@ pub(super) fn released_slot(postgres: &mut Postgres) -> Result<Option<Slot>, Fai
     }
 }
 
-/// Reports a failure in the position, unless that would disturb another relay or `init`. Returns whether it has.
-pub(super) fn note(relay: &Relay<'_>, turn: usize, state: State, cause: Cause, why: &str) -> bool {
+/// Reports a failure in the position, unless that would disturb another relay or `init`.
+pub(super) fn note(relay: &Relay<'_>, turn: usize, state: State, cause: Cause, why: &str) {
     let attempt = || {
         let (mut postgres, mut kafka) = (relay.postgres()?, relay.kafka(turn)?);
         let slot = released_slot(&mut postgres)?;
@@ -46,9 +46,10 @@ pub(super) fn note(relay: &Relay<'_>, turn: usize, state: State, cause: Cause, w
         if is_free {
             kafka.report(report(state, Some((cause, why)), slot.and_then(|slot| slot.retained_bytes)))?;
         }
-        Ok::<_, Failure>(is_free)
+        Ok::<_, Failure>(())
     };
-    attempt().unwrap_or(false)
+    // The relay prints the failure in any case.
+    let _ = attempt();
 }
 
 /// What `relay status` has found.

@@ -13,8 +13,6 @@
 //!
 //! Every other commit succeeds at once.
 
-use clap::{Args, FromArgMatches};
-
 use super::*;
 use crate::cli::relay::history::{History, Timeline};
 use crate::cli::relay::mapping::Mapping;
@@ -104,8 +102,7 @@ impl Script {
     }
 
     fn row(&mut self, record: Result<Record, Fault>) -> String {
-        let defaults = Mapping::augment_args(clap::Command::new("run")).get_matches_from(["run"]);
-        let (mapping, (commit, set_aside)) = (Mapping::from_arg_matches(&defaults).unwrap(), self.commits);
+        let (mapping, (commit, set_aside)) = (Mapping::default(), self.commits);
         let sorted = self.caution.sort((Row::default(), &mapping), record, commit, set_aside);
         self.on(sorted.map_or_else(Event::BadRow, Event::Row))
     }

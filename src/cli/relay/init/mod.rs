@@ -180,7 +180,7 @@ impl Init<'_> {
                 Done { position, sent_rows: 0, text: String::new() }
             }
             // A deployment's `init --existing send` must not take over from it, and send every row again.
-            (Some(position), None, _) if position.anchor.lsn > Lsn(0) => {
+            (Some(position), None, _) if position.report.cause == Some(Cause::Gap) => {
                 return Err(refusal(format!("`katomic relay init {name} --at slot` has not finished"), "Repeat it."));
             }
             (None, None, _) if slot.is_some() => {
@@ -192,17 +192,20 @@ impl Init<'_> {
             (_, Some(Place(Some(lsn))), _) => {
                 return Err(refusal(format!("no slot has {lsn}"), "Give `--at slot`, which creates one."));
             }
-            (stored, ..) => self.create(stored)?,
+            _ => self.create()?,
         }))
     }
 
     /// Returns the table, if it suits the flags.
     fn table(&mut self, position: &Position) -> Result<Table, Failure> {
         let mut table = self.postgres.table(&position.publication)?;
+        // Without flags, `run` may get others.
+        if self.sends_rows() || self.flags.mapping != Mapping::default() {
+            self.flags.mapping.check_columns(&table.columns).map_err(Fault::of_table)?;
+        }
         if !self.sends_rows() {
             return Ok(table);
         }
-        self.flags.mapping.check_columns(&table.columns).map_err(Fault::of_table)?;
         let order_by = &self.flags.order_by;
         if let Some(column) = order_by.iter().find(|name| !table.columns.iter().any(|it| it.name == **name)) {
             return Err(refusal(format!("the table has no column {column} (for --order-by)"), "Name one that it has."));
@@ -230,13 +233,12 @@ impl Init<'_> {
     }
 
     /// Creates the slot, and begins at its LSN.
-    fn create(&mut self, stored: Option<Position>) -> Result<Done, Failure> {
+    fn create(&mut self) -> Result<Done, Failure> {
         let (name, publication) = (self.relay.name, self.postgres.check(None)?);
-        let old = stored.map_or(Anchor::at(Lsn(0)), |it| it.anchor);
-        let mut position = Position::new(self.postgres.database, publication, old);
+        let mut position = Position::new(self.postgres.database, publication, Anchor::at(Lsn(0)));
         let table = self.table(&position)?;
         self.demand_choice(&table)?;
-        position.report = status::report(State::Begun, None, None);
+        position.report = status::report(State::Begun, self.flags.at.map(|_| (Cause::Gap, "")), None);
         self.kafka.commit_position(&position)?;
         self.postgres.drop_slot()?;
         warn(&format!("creating the slot {name}; PostgreSQL first waits until its open transactions have ended"));
