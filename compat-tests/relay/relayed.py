@@ -49,6 +49,17 @@ class Outbox:
         self.init()
         return self
 
+    def add_standby(self, *settings: str) -> Server:
+        """Returns a standby that follows the server. The relay gets both addresses."""
+        primary = self.server
+        self.sql("SELECT pg_create_physical_replication_slot('standby')")
+        standby = Server(self.case, self.case.ports()[0], primary.folder, primary)
+        source = f"host={HOST} port={primary.port} user={ROLE} dbname=postgres application_name=standby"
+        standby.configure(f"primary_conninfo = '{source}'", "primary_slot_name = standby", *settings)
+        (standby.data / "standby.signal").touch()
+        self.variables |= {"PGHOST": f"{HOST},{HOST}", "PGPORT": f"{standby.port},{primary.port}"}
+        return standby.start()
+
     def connect(self, autocommit: bool = False) -> psycopg.Connection[Any]:
         def connection() -> psycopg.Connection[Any]:
             address = f"host={HOST} port={self.server.port} user={ROLE} dbname={self.database} client_encoding=UTF8"
@@ -115,7 +126,8 @@ class Outbox:
         self.await_free_slot()
 
     def await_free_slot(self) -> None:
-        self.case.wait("a free slot", lambda: not self.sql("SELECT bool_or(active) FROM pg_replication_slots"), 0.05)
+        in_use = "SELECT active FROM pg_replication_slots WHERE slot_name = 'orders'"
+        self.case.wait("a free slot", lambda: not self.sql(in_use), 0.05)
 
     def last_words(self, relay: Process, cause: str) -> str:
         """Waits for a stop with this cause, and returns its message."""

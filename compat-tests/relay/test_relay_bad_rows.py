@@ -58,10 +58,10 @@ def test_a_bad_row_stops_the_relay_and_the_remedy_delivers_its_transaction(case,
 
 def test_many_bad_rows_of_many_transactions_are_set_aside_at_once(outbox):
     outbox.cluster.cli("topic", "create", "outbox.event.compacted", "-c", "cleanup.policy=compact")
-    many = "INSERT INTO outbox (aggregatetype) SELECT unnest('{Order Line,compacted}'::text[]) FROM generate_series(1, 700)"
+    many = "INSERT INTO outbox (aggregatetype) SELECT unnest(ARRAY['a b', 'compacted']) FROM generate_series(1, 700)"
     for _ in range(3):
         add_around(outbox, many)
-    assert "`now`" in outbox.last_words(outbox.start(), "Order Line")
+    assert "`now`" in outbox.last_words(outbox.start(), "no valid name")
     outbox.init("--set-aside", "now")
     outbox.start()
     outbox.check_exact()
@@ -178,8 +178,8 @@ def test_a_table_that_is_partitioned_by_state_is_refused_until_only_new_rows_are
 
 def test_a_table_that_is_partitioned_by_time_needs_its_triggers_at_every_check(case, programs):
     outbox = Outbox(case, programs)
-    outbox.sql(f"""CREATE TABLE outbox ({COLUMNS}, "Created At" date DEFAULT '2027-01-09') PARTITION BY RANGE ("Created At");
-        CREATE TABLE rest PARTITION OF outbox DEFAULT; {PUBLISH}""")
+    outbox.sql(f"""CREATE TABLE outbox ({COLUMNS}, "Created At" date DEFAULT '2027-01-09')
+        PARTITION BY RANGE ("Created At"); CREATE TABLE rest PARTITION OF outbox DEFAULT; {PUBLISH}""")
     outbox.run_printed(outbox.refusal("init", "orders"), "katomic_relay_stays")
     outbox.init()
     relay = outbox.start()
@@ -193,7 +193,8 @@ def test_a_table_that_is_partitioned_by_time_needs_its_triggers_at_every_check(c
     for change in (
         "ALTER TABLE later DISABLE TRIGGER zz_katomic_relay",
         "DROP TRIGGER zz_katomic_relay_default ON rest",
-        "CREATE TABLE last PARTITION OF outbox FOR VALUES FROM ('2029-01-01') TO (MAXVALUE) PARTITION BY HASH (lower(aggregateid))",
+        "CREATE TABLE last PARTITION OF outbox FOR VALUES FROM ('2029-01-01') TO (MAXVALUE) "
+        "PARTITION BY HASH (lower(aggregateid))",
     ):
         outbox.sql(change)
         outbox.add()

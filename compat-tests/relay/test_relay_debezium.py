@@ -103,6 +103,28 @@ def backlog_rate(outbox, rows, resume):
     return (rows - first) / (time.monotonic() - began)
 
 
+def turn_of_relay(outbox, size):
+    """Returns the figures of a relay with a new slot."""
+    outbox.sql("SELECT pg_drop_replication_slot('orders')")
+    outbox.init("--at", "slot")
+    relays = [outbox.start()]
+    delays = delays_ms(outbox, size.seconds)
+    outbox.end(relays.pop())
+    rate = backlog_rate(outbox, size.rows, lambda: relays.append(outbox.start()))
+    memory = memory_mib(relays[0].child.pid, "VmHWM")
+    outbox.end(relays.pop())
+    return *delays, rate, memory
+
+
+def show(figures):
+    """Prints the medians of two series of turns, and of their ratios."""
+    for at, name in enumerate(["p50, ms", "p99, ms", "backlog, rows/s", "memory, MiB"]):
+        ours, theirs = ([it[at] for it in rounds] for rounds in figures.values())
+        ratios = sorted(one / other for one, other in zip(ours, theirs, strict=True))
+        medians = " | ".join(f"{statistics.median(it):,.1f}" for it in (ours, theirs))
+        say(f"| {name} | {medians} | {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}) |")
+
+
 @mark.stage("bench-relay", rounds=(5, 1), seconds=(10, 3), rows=(300_000, 50_000), warm_up=(60, 3))
 @mark.full
 @mark.alone
@@ -131,17 +153,23 @@ def test_speed_beside_debezium(case, size):
         figures["Debezium"].append((*delays, rate, memory_mib(connect.process.child.pid)))
         set_debezium(False)
 
-        outbox.sql("SELECT pg_drop_replication_slot('orders')")
-        outbox.init("--at", "slot")
-        relays = [outbox.start()]
-        delays = delays_ms(outbox, size.seconds)
-        outbox.end(relays.pop())
-        rate = backlog_rate(outbox, size.rows, lambda it=relays: it.append(outbox.start()))
-        figures["relay"].append((*delays, rate, memory_mib(relays[0].child.pid, "VmHWM")))
-        outbox.end(relays.pop())
-    for at, name in enumerate(["p50, ms", "p99, ms", "backlog, rows/s", "memory, MiB"]):
-        ours, theirs = ([it[at] for it in rounds] for rounds in figures.values())
-        ratios = sorted(one / other for one, other in zip(ours, theirs, strict=True))
-        medians = " | ".join(f"{statistics.median(it):,.1f}" for it in (ours, theirs))
-        say(f"| {name} | {medians} | {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}) |")
+        figures["relay"].append(turn_of_relay(outbox, size))
+    show(figures)
     assert all(memory < 50 for *_, memory in figures["relay"])
+
+
+@mark.stage("bench-relay-standby", rounds=(5, 1), seconds=(10, 3), rows=(300_000, 50_000))
+@mark.full
+@mark.alone
+@mark.profile("release")
+def test_speed_with_a_synchronous_standby(case, size):
+    """The standby follows in both turns, so they differ only in the waits."""
+    outbox, case.patience = Outbox(case, nodes=3, settings=[f"num.partitions={PARTITIONS}"]).create(TABLE), 300
+    outbox.cluster.cli("topic", "create", TOPIC)
+    outbox.add_standby()
+    figures = {"standby": [], "": []}
+    for _, names in itertools.product(range(size.rounds), figures):
+        outbox.set("synchronous_standby_names", names)
+        figures[names].append(turn_of_relay(outbox, size))
+    show(figures)
+    assert all(memory < 50 for *_, memory in figures["standby"])

@@ -40,7 +40,9 @@ def spawn_init(outbox, *flags):
 @mark.parametrize("choice", ["send", "skip"])
 def test_existing_rows_need_a_choice_and_neither_writes_to_a_table(case, programs, choice):
     outbox = with_rows(case, programs, f"{COLUMNS}, PRIMARY KEY (id)")
-    outbox.sql("CREATE TABLE notes (of uuid REFERENCES outbox ON DELETE CASCADE); INSERT INTO notes SELECT id FROM outbox")
+    outbox.sql(
+        "CREATE TABLE notes (of uuid REFERENCES outbox ON DELETE CASCADE); INSERT INTO notes SELECT id FROM outbox"
+    )
     message = outbox.refusal("init", "orders")
     assert "has rows already" in message and not outbox.sql(LASTING_SLOT)
     assert "DELETE" not in outbox.go_on_as(message, containing=choice)
@@ -59,7 +61,7 @@ def test_existing_rows_need_a_choice_and_neither_writes_to_a_table(case, program
 @standard
 def test_the_publications_filter_chooses_the_rows_and_a_flag_their_order(case, programs):
     publish = PUBLISH.replace("outbox", "outbox WHERE (NOT was_sent)")
-    outbox = with_rows(case, programs, f"{COLUMNS}, was_sent bool DEFAULT false, \"the rank\" int", publish)
+    outbox = with_rows(case, programs, f'{COLUMNS}, was_sent bool DEFAULT false, "the rank" int', publish)
     outbox.add(37)
     outbox.sql('UPDATE outbox SET was_sent = payload::int < 30, "the rank" = -payload::int')
     assert "no column id; (for --order-by)" in outbox.refusal("init", "orders", "--existing=send", "--order-by=id;")
@@ -88,7 +90,10 @@ def test_a_user_who_cannot_see_all_rows_sends_none_and_takes_no_table_for_empty(
     outbox = with_rows(case, programs)
     outbox.sql("CREATE ROLE relay LOGIN REPLICATION")
     outbox.variables["PGUSER"] = "relay"
-    for remedy in "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY; GRANT SELECT ON outbox TO relay", "ALTER ROLE relay BYPASSRLS":
+    for remedy in (
+        "ALTER TABLE outbox ENABLE ROW LEVEL SECURITY; GRANT SELECT ON outbox TO relay",
+        "ALTER ROLE relay BYPASSRLS",
+    ):
         assert "may have rows already" in outbox.refusal("init", "orders")
         assert re.search("Grant SELECT.*BYPASSRLS", outbox.refusal("init", "orders", "--existing", "send"))
         outbox.sql(remedy)
@@ -165,7 +170,9 @@ def test_a_deployments_init_does_not_take_over_from_a_killed_repair(case):
 def write(outbox, writer, done):
     with outbox.connect() as database:
         for number in itertools.count():
-            database.execute("INSERT INTO outbox (aggregateid, payload) VALUES (%s, %s)", [writer, f'"{writer} {number}"'])
+            database.execute(
+                "INSERT INTO outbox (aggregateid, payload) VALUES (%s, %s)", [writer, f'"{writer} {number}"']
+            )
             # So some transactions are open at each moment.
             time.sleep(0.05)
             database.commit()

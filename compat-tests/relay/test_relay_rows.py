@@ -180,7 +180,9 @@ def test_the_settings_of_the_database_and_the_role_change_no_value_and_end_no_tr
 @STANDARD
 @mark.extended
 def test_each_usual_spelling_of_no_headers_is_an_ordinary_row(case):
-    outbox = Outbox(case).create("id int, aggregatetype text DEFAULT 'order', aggregateid text, payload text, extra text")
+    outbox = Outbox(case).create(
+        "id int, aggregatetype text DEFAULT 'order', aggregateid text, payload text, extra text"
+    )
     spellings = ["[]", "{}", "null", "", '""', '"[]"', "a:0:{}", None]
     with outbox.connect() as database:
         database.cursor().executemany("INSERT INTO outbox (id, extra) VALUES (7, %s)", [[it] for it in spellings])

@@ -15,18 +15,6 @@ pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
 
-def standby_of(outbox, *settings):
-    """Returns a standby that follows the server. The relay gets both addresses."""
-    primary = outbox.server
-    outbox.sql("SELECT pg_create_physical_replication_slot('standby')")
-    standby = Server(outbox.case, outbox.case.ports()[0], primary.folder, primary)
-    source = f"host={HOST} port={primary.port} user={ROLE} dbname=postgres application_name=standby"
-    standby.configure(f"primary_conninfo = '{source}'", "primary_slot_name = standby", *settings)
-    (standby.data / "standby.signal").touch()
-    outbox.variables |= {"PGHOST": f"{HOST},{HOST}", "PGPORT": f"{standby.port},{primary.port}"}
-    return standby.start()
-
-
 def copy_of(outbox):
     """Returns a stopped standby with the slot and with the log so far. It is the relay's second host."""
     primary, copy = outbox.server, Server(outbox.case, outbox.case.ports()[0], outbox.server.folder)
@@ -45,7 +33,7 @@ def promote(outbox, standby):
 
 
 def test_a_commit_that_waits_for_its_synchronous_standby_is_not_sent(outbox):
-    case, standby = outbox.case, standby_of(outbox)
+    case, standby = outbox.case, outbox.add_standby()
     outbox.set("synchronous_standby_names", "standby")
     relay = outbox.start()
     outbox.check_exact()
@@ -54,7 +42,10 @@ def test_a_commit_that_waits_for_its_synchronous_standby_is_not_sent(outbox):
     with ThreadPoolExecutor() as threads:
         writer = threads.submit(outbox.add)
         try:
-            case.wait("the waiting commit", lambda: outbox.sql(f"SELECT count(*) {WAITING}") > outbox.sql(f"SELECT count(*) {ours}"))
+            case.wait(
+                "the waiting commit",
+                lambda: outbox.sql(f"SELECT count(*) {WAITING}") > outbox.sql(f"SELECT count(*) {ours}"),
+            )
             time.sleep(1)
             expect("the records", outbox.values(), delivered)
             # PostgreSQL answers a cancelled wait with success.
@@ -73,7 +64,7 @@ def test_a_commit_that_waits_for_its_synchronous_standby_is_not_sent(outbox):
 def test_init_sends_no_row_that_the_synchronous_standby_lacks(case):
     outbox = Outbox(case)
     outbox.sql(f"CREATE TABLE outbox ({COLUMNS}); {PUBLISH}")
-    standby = standby_of(outbox)
+    standby = outbox.add_standby()
     standby.stop(signal.SIGINT)
     outbox.add()
     outbox.set("synchronous_standby_names", "standby")
@@ -99,7 +90,7 @@ def test_the_relay_never_counts_as_a_synchronous_standby(case, names):
         try:
             case.wait("the reason", lambda: relay.lines("synchronous_standby_names contains *") or writer.done())
             assert not writer.done() and outbox.await_state("waiting")["cause"] == "standby"
-            assert outbox.values() == delivered and not outbox.sql("SELECT count(*) FROM pg_stat_replication")
+            assert outbox.values() == delivered and not outbox.sql("SELECT active FROM pg_replication_slots")
         finally:
             outbox.set("synchronous_standby_names", "")
     outbox.check_exact()
@@ -163,7 +154,7 @@ def test_a_standby_without_a_copy_of_the_slot_is_named_beforehand(outbox):
     outbox.sql("CREATE ROLE relay LOGIN REPLICATION")
     outbox.variables["PGUSER"] = "relay"
     assert outbox.status()["warnings"] == []
-    standby = standby_of(outbox)
+    standby = outbox.add_standby()
     warning = f"the standby {HOST}:{standby.port} has no copy of the slot orders"
     relay = outbox.start()
     outbox.case.wait("the warning", lambda: relay.lines(warning))
@@ -177,7 +168,7 @@ def test_a_standby_without_a_copy_of_the_slot_is_named_beforehand(outbox):
 @mark.parametrize("is_current", [True, False], ids=["current", "lagging"])
 def test_a_standby_that_synchronises_the_slot_is_promoted(case, is_current):
     outbox, case.patience = Outbox(case, newest_programs(case)), 120
-    primary, standby = outbox.server, standby_of(outbox, "hot_standby_feedback = on", "sync_replication_slots = on")
+    primary, standby = outbox.server, outbox.add_standby("hot_standby_feedback = on", "sync_replication_slots = on")
     if is_current:
         outbox.set("synchronized_standby_slots", "standby")
     relay = outbox.create().start()

@@ -14,7 +14,9 @@ GROUP = "katomic-relay-orders"
 
 def await_metric(outbox, state, cause=""):
     def matches():
-        labels = re.findall(r"^katomic_relay_state{(.*)} 1$", page(outbox.cluster.leader().admin, "/metrics") or "", re.MULTILINE)
+        labels = re.findall(
+            r"^katomic_relay_state{(.*)} 1$", page(outbox.cluster.leader().admin, "/metrics") or "", re.MULTILINE
+        )
         return any(f'state="{state}"' in it and f'cause="{cause}"' in it for it in labels)
 
     outbox.case.wait(f"the metric for {state}", matches)
@@ -66,7 +68,9 @@ def test_no_tool_resets_a_position_and_the_refusal_names_the_way_to_send_rows_ag
     reset = "group", "reset", GROUP, "--all-topics", "--to", "@-1h", "--execute", "-b", outbox.cluster.bootstrap
     refused = attempt(case.binary, *reset)
     assert refused.returncode == 1, refused
-    outbox.go_on_as(refused.stderr.replace("init NAME", "init orders").replace("COLUMN", "number").replace("VALUE", "8"))
+    outbox.go_on_as(
+        refused.stderr.replace("init NAME", "init orders").replace("COLUMN", "number").replace("VALUE", "8")
+    )
     outbox.sent += outbox.sent[7:]
     outbox.start()
     outbox.check_exact()

@@ -121,13 +121,13 @@ impl Stop {
             ),
             WayOn::SetAside(commit) => format!(
                 "To go on as it is, run `{init} --set-aside {commit}`, and start the relay again. It then delivers that transaction, \
-                 with its bad rows in the topic {dead_letters}. That loses and repeats no row. With `now` for the LSN, \
-                 it does so for all transactions up to now."
+                 with its bad rows in the topic {dead_letters}. That loses and repeats no row. With `now` for the \
+                 LSN, it does so for all transactions up to now."
             ),
             WayOn::Discard(commit) => format!(
-                "Run `{init} --set-aside {commit}`, and start the relay again. That loses the rows of this size in that \
-                 transaction, and leaves a note for each in the topic {dead_letters}. It delivers the other rows, and \
-                 repeats none."
+                "Run `{init} --set-aside {commit}`, and start the relay again. That loses the rows of this size in \
+                 that transaction, and leaves a note for each in the topic {dead_letters}. It delivers the other \
+                 rows, and repeats none."
             ),
             WayOn::Past(Lsn(commit)) => format!(
                 "To leave that transaction out, run `{init} --at {}`. That loses all of its rows, and repeats none.",

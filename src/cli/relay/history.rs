@@ -1,7 +1,7 @@
 //! Decides where a relay goes on in a log that a failover or a restore may have replaced. It is pure.
 //!
-//! A promotion begins a new *timeline* at the end of the standby's log. That LSN is the *fork*: whatever the old primary
-//! had from there on is lost, and the new one uses those LSNs again.
+//! A promotion begins a new *timeline* at the end of the standby's log. That LSN is the *fork*: whatever the old
+//! primary had from there on is lost, and the new one uses those LSNs again.
 
 use serde::{Deserialize, Serialize};
 

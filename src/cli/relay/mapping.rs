@@ -39,8 +39,8 @@ impl Template {
         let topic = self.parts(escape_literal, |it| format!("{}::text", escape_identifier(it))).join(" || ");
         (self.0.len() > 1 && self.columns().all(is_text)).then(|| {
             format!(
-                "With --topic {}, a row without a valid topic stops the relay. This refuses such a row at its INSERT:\n    \
-                 ALTER TABLE {table} ADD CONSTRAINT katomic_relay_topic CHECK (({topic}) ~ \
+                "With --topic {}, a row without a valid topic stops the relay. This refuses such a row at its \
+                 INSERT:\n    ALTER TABLE {table} ADD CONSTRAINT katomic_relay_topic CHECK (({topic}) ~ \
                  '^(?![.][.]?$)[a-zA-Z0-9._-]{{1,249}}$' IS TRUE) NOT VALID;\n",
                 self.parts(str::to_owned, |it| format!("{{{it}}}")).concat()
             )
@@ -78,7 +78,8 @@ impl Header {
 #[derive(Args, Clone, Debug, PartialEq)]
 pub(super) struct Mapping {
     /// The record's topic. {COLUMN} stands for that column's value.
-    #[arg(long, default_value = "outbox.event.{aggregatetype}", value_name = "TEMPLATE", value_parser = Template::parse)]
+    #[arg(long, default_value = "outbox.event.{aggregatetype}", value_name = "TEMPLATE")]
+    #[arg(value_parser = Template::parse)]
     pub topic: Template,
     /// The column with the record's key, or '' for none.
     #[arg(long, default_value = "aggregateid", value_name = "COLUMN")]

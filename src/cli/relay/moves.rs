@@ -33,13 +33,13 @@ impl Unguarded {
         let mut lines = vec![
             "If these columns never change, add triggers that refuse a move:".to_owned(),
             format!(
-                "    CREATE OR REPLACE FUNCTION {function} RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'a row of % \
-                 must stay there, or katomic relay would send it again', TG_TABLE_NAME; END$$;"
+                "    CREATE OR REPLACE FUNCTION {function} RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE \
+                 'a row of % must stay there, or katomic relay would send it again', TG_TABLE_NAME; END$$;"
             ),
             // Triggers fire in the order of their names, so this one sees what the others have changed.
             format!(
-                "    CREATE OR REPLACE TRIGGER zz_katomic_relay BEFORE UPDATE ON {table} FOR EACH ROW WHEN ({}) EXECUTE \
-                 FUNCTION {function};",
+                "    CREATE OR REPLACE TRIGGER zz_katomic_relay BEFORE UPDATE ON {table} FOR EACH ROW WHEN ({}) \
+                 EXECUTE FUNCTION {function};",
                 changes.join(" OR ")
             ),
         ];

@@ -126,8 +126,9 @@ impl Status {
         lines.push(format!("retained: {}", known(retained_bytes.map(size))));
         lines.extend(warnings.iter().map(|warning| format!("warning:  {warning}")).chain(remedy.clone()));
         let document = json!({
-            "name": name, "state": state, "cause": cause, "note": note, "remedy": remedy, "delay_seconds": delay_seconds,
-            "tables": Vec::from_iter(table), "lsn": lsn, "retained_bytes": retained_bytes, "warnings": warnings,
+            "name": name, "state": state, "cause": cause, "note": note, "remedy": remedy,
+            "delay_seconds": delay_seconds, "tables": Vec::from_iter(table), "lsn": lsn,
+            "retained_bytes": retained_bytes, "warnings": warnings,
         });
         Output::Document(lines.join("\n") + "\n", document)
     }

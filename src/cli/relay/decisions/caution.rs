@@ -60,7 +60,8 @@ impl Refusal {
     fn fault(&self, id: Option<&str>) -> Fault {
         let remedy = match self.refused {
             Refused::Topic => {
-                "Start the relay with a --topic that suits this row. No name may differ from another only in `.` and `_`."
+                "Start the relay with a --topic that suits this row. No name may \
+                 differ from another only in `.` and `_`."
             }
             _ => "Change the topic's settings so that it takes the row, and start the relay again.",
         };

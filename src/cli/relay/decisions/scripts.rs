@@ -8,7 +8,7 @@
 //! | `set-aside LSN` | bad rows up to this commit become dead letters |
 //! | `begin LSN@TIME`, `row BYTES`, `bad-row`, `end`, `keepalive LSN`, `pause` | the stream |
 //! | `wait MS` | time passes |
-//! | `refuse size BYTES`, `refuse batch BYTES`, `refuse topic`, `refuse for-now` | the node's answer to the next piece |
+//! | `refuse size BYTES`, `refuse batch BYTES`, `refuse topic`, `refuse for-now` | a node refuses the next piece |
 //! | `fail MS` | a transaction fails at this age |
 //!
 //! Every other commit succeeds at once.

@@ -32,8 +32,8 @@ struct Sending<'a> {
 }
 
 fn bad_row(stop: Stop) -> Failure {
-    let remedy = "Nothing was sent. Change the topic's settings or the flags, and repeat the command. Or add `--set-aside \
-                  now`, which sends the other rows, and makes dead letters of the bad ones.";
+    let remedy = "Nothing was sent. Change the topic's settings or the flags, and repeat the command. Or add \
+                  `--set-aside now`, which sends the other rows, and makes dead letters of the bad ones.";
     Failure::stop(stop.kind, stop.cause, remedy)
 }
 

@@ -1,8 +1,8 @@
 //! `katomic relay init`: creates a relay's slot and position. It is the only way past a gap or a bad row.
 //!
-//! It may be killed at any moment, and repeated. An advisory lock keeps other `init`s and relays away. Before it creates
-//! a slot, it commits a position that is only *begun*. A slot beside such a position was never used, so the next `init`
-//! drops it. The table's rows and the finished position commit together.
+//! It may be killed at any moment, and repeated. An advisory lock keeps other `init`s and relays away. Before it
+//! creates a slot, it commits a position that is only *begun*. A slot beside such a position was never used, so the
+//! next `init` drops it. The table's rows and the finished position commit together.
 
 mod existing;
 mod point;

@@ -14,10 +14,12 @@ use crate::types::relay::Cause;
 /// Both statements take the publication's name. They read `pg_inherits`, because `pg_partition_tree` waits for locks.
 ///
 /// `publication` also takes the schemas and the names that no other table may have. `moves` returns an [`Unguarded`] if
-/// a partitioned table lacks a trigger. `pg_depend` has the columns of each partition key, and of a trigger's condition.
+/// a partitioned table lacks a trigger. `pg_depend` has the columns of each partition key, and of a trigger's
+/// condition.
 pub(super) const PREPARE: &str = "SET plan_cache_mode = force_generic_plan; SET jit = off; SET enable_seqscan = off;
     PREPARE publication (name, name[], name[]) AS
-    SELECT p.pubinsert AND NOT p.puballtables AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid),
+    SELECT p.pubinsert AND NOT p.puballtables
+            AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE pnpubid = p.oid),
         r.oid, r.prrelid, n.nspname, c.relname, p.xmin, c.relkind <> 'p',
         (SELECT min(w.schema || '.' || w.name) FROM unnest($2, $3) w (schema, name) WHERE (
             SELECT oid <> r.prrelid AND relkind IN ('r', 'p', 'f') FROM pg_class
@@ -25,7 +27,8 @@ pub(super) const PREPARE: &str = "SET plan_cache_mode = force_generic_plan; SET 
         (WITH RECURSIVE below AS (SELECT inhrelid FROM pg_inherits WHERE inhparent = r.prrelid
             UNION SELECT i.inhrelid FROM pg_inherits i JOIN below ON i.inhparent = below.inhrelid)
             SELECT min(inhrelid::regclass::text) FROM below WHERE (
-                SELECT relpersistence <> 'p' OR relkind = 'f' OR NOT relispartition FROM pg_class WHERE oid = inhrelid)),
+                SELECT relpersistence <> 'p' OR relkind = 'f' OR NOT relispartition
+                FROM pg_class WHERE oid = inhrelid)),
         current_setting('synchronous_standby_names'), current_setting('application_name')
     FROM pg_publication p LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid
         LEFT JOIN pg_class c ON c.oid = r.prrelid LEFT JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -43,8 +46,9 @@ pub(super) const PREPARE: &str = "SET plan_cache_mode = force_generic_plan; SET 
         guarded AS (SELECT attname FROM root JOIN pg_trigger t ON tgrelid = root.oid AND tgname = 'zz_katomic_relay'
             JOIN pg_depend ON classid = 'pg_trigger'::regclass AND objid = t.oid AND refobjid = root.oid
             JOIN pg_attribute ON attrelid = root.oid AND attnum = refobjsubid),
-        defaults AS (SELECT partdefid::regclass::text FROM parents WHERE partdefid <> 0 AND (SELECT tgenabled IN ('O', 'A')
-            FROM pg_trigger WHERE tgrelid = partdefid AND tgname = 'zz_katomic_relay_default') IS NOT TRUE)
+        defaults AS (SELECT partdefid::regclass::text FROM parents WHERE partdefid <> 0 AND (
+            SELECT tgenabled IN ('O', 'A') FROM pg_trigger
+            WHERE tgrelid = partdefid AND tgname = 'zz_katomic_relay_default') IS NOT TRUE)
     SELECT json_build_object('table', oid::regclass::text, 'filter', pg_get_expr(prqual, oid),
         'schema', (SELECT relnamespace::regnamespace::text FROM pg_class c WHERE c.oid = root.oid),
         'keys', ARRAY(SELECT quote_ident(attname) FROM keys ORDER BY 1), 'defaults', ARRAY(TABLE defaults),

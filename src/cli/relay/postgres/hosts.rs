@@ -61,8 +61,9 @@ fn ask(settings: &Settings, target: &Target, name: &str, has_rivals: bool) -> Re
     // Older versions lack some columns of a slot.
     let rows = queries.query(&format!(
         "SET search_path = pg_catalog;
-        SELECT {IDENTITY}, current_setting('server_version_num'), current_setting('wal_level'), oid, pg_is_in_recovery(),
-            current_setting('transaction_read_only')::bool, CASE WHEN NOT pg_is_in_recovery() THEN {timeline} END,
+        SELECT {IDENTITY}, current_setting('server_version_num'), current_setting('wal_level'), oid,
+            pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
+            CASE WHEN NOT pg_is_in_recovery() THEN {timeline} END,
             EXISTS (SELECT FROM pg_replication_slots s, to_jsonb(s) j WHERE slot_name = {} AND NOT temporary
                 AND j ->> 'wal_status' IS DISTINCT FROM 'lost' AND j ->> 'invalidation_reason' IS NULL),
             (SELECT count(*) FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)
@@ -122,7 +123,7 @@ pub(in crate::cli::relay) fn survey(settings: &Settings, name: &str) -> Result<S
         return Err(Failure::stop(Cause::Postgres, cause, remedy));
     }
     let unlisted = primary.facts.standbys.checked_sub(standbys.len()).filter(|count| *count > 0).map(|count| {
-        let others = counted(count, "follower");
+        let others = counted(count, "replica");
         format!(
             "{others} of the primary may have no copy of the slot {name}; list all hosts to check. Without one, {RISK}"
         )

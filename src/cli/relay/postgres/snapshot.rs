@@ -55,8 +55,9 @@ impl Table {
 impl Postgres {
     pub fn table(&mut self, publication: &Publication) -> Result<Table, Error> {
         let rows = self.queries.query(&format!(
-            "SELECT prrelid::regclass, coalesce(pg_get_expr(prqual, prrelid), 'true'), has_table_privilege(prrelid, 'SELECT')
-                AND has_schema_privilege(relnamespace, 'USAGE') AND NOT row_security_active(prrelid)
+            "SELECT prrelid::regclass, coalesce(pg_get_expr(prqual, prrelid), 'true'),
+                has_table_privilege(prrelid, 'SELECT') AND has_schema_privilege(relnamespace, 'USAGE')
+                AND NOT row_security_active(prrelid)
             FROM pg_publication_rel r JOIN pg_class c ON c.oid = prrelid WHERE r.oid = {}",
             publication.entry
         ))?;
