@@ -19,7 +19,7 @@ def test_a_kill_at_any_moment_shows_no_part_of_a_transaction(outbox):
     for turn in range(100):
         relay = outbox.start()
         outbox.case.wait("the stream", lambda it=relay: it.lines("relaying"), 0.001)
-        time.sleep(0.004 * turn)
+        time.sleep(0.004 * 1.15**turn)
         outbox.end(relay, gently=False)
         if count := len(outbox.records()):
             break
