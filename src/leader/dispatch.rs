@@ -54,9 +54,7 @@ impl Leader {
             Request::CreateTopics(topics) => {
                 self.proposals.propose(cx, Command::CreateTopics(topics), Purpose::Topics(token));
             }
-            Request::DeleteTopics(topics) => {
-                self.proposals.propose(cx, Command::DeleteTopics(topics), Purpose::Topics(token));
-            }
+            Request::DeleteTopics(topics) => self.group_handler().delete_topics(cx, token, topics),
             Request::CreatePartitions(more) => {
                 self.proposals.propose(cx, Command::CreatePartitions(more), Purpose::Topics(token));
             }

@@ -136,6 +136,7 @@ impl Leader {
             earlier_terms: &mut self.earlier_terms,
             stats: &mut self.stats,
             queues: &self.queues,
+            transactions: &self.transactions,
             settings: &self.settings,
         }
     }

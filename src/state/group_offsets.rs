@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::At;
 use super::ages::after;
 use super::command::{DeletedOffsets, GroupOffsets, OffsetWrite, StagedOffsets};
 use super::numbering::Numbering;
 use super::ordered::{ordered, packed};
 use super::topics::Topics;
-use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition};
+use super::{At, Machine};
+use crate::types::{LogIndex, Offset, Refusal, TopicId, TopicPartition, relay};
 
 /// One committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +64,24 @@ const GROUP_BYTES: usize = 256;
 impl CommittedOffset {
     fn bytes(&self) -> usize {
         OFFSET_BYTES + self.metadata.len()
+    }
+
+    /// Returns whether the leader protects it from expiry and from plain commits. Apply does not ask.
+    pub(crate) fn is_kept(&self) -> bool {
+        relay::is_kept(&self.metadata)
+    }
+}
+
+impl Machine {
+    /// Returns whether deleting a topic would lose a kept offset. A mirror and an unfinished restore have only copies.
+    pub(crate) fn has_kept_offsets_in(&self, topic: TopicId) -> bool {
+        let table = &self.group_offsets;
+        let groups =
+            table.by_topic.range::<_, (TopicId, String)>((topic, String::new())..).take_while(|it| it.0 == topic);
+        let has_kept = |state: &GroupOffsetsState| state.partitions_of(topic).any(|of| state.offsets[&of].is_kept());
+        self.topics.get(topic).is_some_and(|it| !it.is_being_restored())
+            && !self.is_mirror(topic)
+            && groups.filter_map(|it| table.group(&it.1)).any(has_kept)
     }
 }
 

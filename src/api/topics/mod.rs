@@ -325,6 +325,9 @@ pub(super) fn per_topic(response: Response, requested: usize) -> Option<Vec<Resu
 
 // --- DeleteTopics ----------------------------------------------------------------------------------
 
+const HAS_KEPT_OFFSETS: &str = "The topic has kept offsets, such as the positions of relays, which would be lost. \
+                                Delete their groups first.";
+
 /// A topic to delete, as it is named in the request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Target {
@@ -355,6 +358,8 @@ pub fn delete(call: Call<'_>) -> Result<Reply, Malformed> {
             && call.api.log.read(|machine| registry::is_protected(name, machine, &call.api.settings.running.read()));
         let of_view = topics.is_view(name).then_some(offsets_topic::READ_ONLY);
         let reason = of_view.or(call.api.settings.forbids_deleting(&configs, name));
+        let has_kept_offsets = || call.api.log.read(|machine| machine.has_kept_offsets_in(topics.own_id(one.id)));
+        let reason = reason.or_else(|| has_kept_offsets().then_some(HAS_KEPT_OFFSETS));
         if let Some(reason) = reason.or(is_kept.then_some(registry::NOT_DELETED)) {
             // Versions before 3 do not know TOPIC_DELETION_DISABLED.
             let error = if version < 3 { E::InvalidRequest } else { E::TopicDeletionDisabled };

@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use super::consumer::ConsumerGroup;
 use super::handler::GroupHandler;
+use super::kept::check_not_kept;
 use super::view::{GroupView, MemberView};
 use super::{Groups, consumer_protocol};
 use crate::config::limits;
@@ -145,14 +146,15 @@ impl GroupHandler<'_> {
         if request.partitions.len() > limits::DELETED_PER_ENTRY_MAX {
             return Err(Refusal::InvalidRequest);
         }
+        let not_kept = |of: &TopicPartition| check_not_kept(machine, self.transactions, &request.group, *of);
         let validate = |reads: &dyn Fn(&str) -> bool, of: &TopicPartition| {
             let topic = machine.topics().readable(of.topic).ok_or(Refusal::UnknownTopicOrPartition)?;
-            if reads(&topic.name) { Err(Refusal::GroupSubscribedToTopic) } else { Ok(()) }
+            if reads(&topic.name) { Err(Refusal::GroupSubscribedToTopic) } else { not_kept(of) }
         };
         let classic = self.groups.get(&request.group);
         if classic.is_none() && self.groups.consumer(&request.group).is_none() {
             machine.group_offsets().group(&request.group).ok_or(Refusal::GroupIdNotFound)?;
-            return Ok(vec![Ok(()); request.partitions.len()]);
+            return Ok(request.partitions.iter().map(not_kept).collect());
         }
         if classic.is_some_and(|group| !group.is_empty() && !group.is_of_consumers()) {
             return Err(Refusal::NonEmptyGroup);

@@ -1,4 +1,4 @@
-//! The handler that `admin`, `offsets` and `writes` give their methods.
+//! The handler that `admin`, `kept`, `offsets` and `writes` give their methods.
 
 use super::Groups;
 use super::offsets::Commits;

@@ -21,6 +21,7 @@ mod clients;
 pub mod consumer;
 pub(crate) mod consumer_protocol;
 pub(super) mod handler;
+pub(super) mod kept;
 pub(super) mod offset_fetch;
 pub(super) mod offsets;
 mod stored;

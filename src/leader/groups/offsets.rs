@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use super::Groups;
 use super::handler::GroupHandler;
+use super::kept::check_plain_write;
 use crate::config::limits;
 use crate::leader::proposals::Purpose;
 use crate::leader::queues::Queues;
 use crate::leader::request::{Caller, OffsetCommit, Response, Token};
+use crate::leader::transactions::Transactions;
 use crate::leader::{EventContext, LeaderSettings, Ticket};
 use crate::state::Machine;
 use crate::state::command::{Command, GroupOffsets, OffsetWrite, Outcome};
@@ -96,7 +98,7 @@ impl GroupHandler<'_> {
             return cx.reply(token, Response::Close);
         }
         let Some(ValidatedOffsets { group, offsets, refused, .. }) =
-            validate_offsets(cx, self.queues, self.settings, token, request)
+            validate_offsets(cx, self.queues, self.transactions, self.settings, token, request)
         else {
             return;
         };
@@ -118,13 +120,17 @@ impl Groups {
 pub(in crate::leader) fn validate_offsets(
     cx: &mut EventContext<'_>,
     queues: &Queues,
+    transactions: &Transactions,
     settings: &LeaderSettings,
     token: Token,
     request: OffsetCommit,
 ) -> Option<ValidatedOffsets> {
     let metadata_max = settings.offset_metadata_max_bytes;
     let group = request.member.group;
-    let validate = |write| check_offset(cx.machine, queues, metadata_max, &group, write).err();
+    let validate = |write| {
+        let checked = check_offset(cx.machine, queues, metadata_max, &group, write);
+        checked.and_then(|()| check_plain_write(cx.machine, transactions, &group, write)).err()
+    };
     let refused: Vec<Option<Refusal>> = request.offsets.iter().map(validate).collect();
     let writes = request.offsets.into_iter().zip(&refused);
     let offsets: Vec<_> = writes.filter(|(_, refused)| refused.is_none()).map(|(write, _)| write).collect();

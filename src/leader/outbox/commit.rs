@@ -27,6 +27,7 @@ use crate::leader::produce::Produces;
 use crate::leader::proposals::Proposals;
 use crate::leader::queues::Queues;
 use crate::leader::request::{Caller, ClientKey, OffsetCommit, OffsetFetch, Response, Token};
+use crate::leader::transactions::Transactions;
 use crate::leader::transactions::connections::EarlierTerms;
 use crate::leader::{EventContext, LeaderSettings, LeaderStats, Ticket};
 use crate::state::command::{GroupOffsets, Outcome};
@@ -53,6 +54,7 @@ pub(in crate::leader) struct FusedCommitHandler<'a> {
     pub earlier_terms: &'a mut EarlierTerms,
     pub stats: &'a mut LeaderStats,
     pub queues: &'a Queues,
+    pub transactions: &'a Transactions,
     pub settings: &'a LeaderSettings,
 }
 
@@ -236,7 +238,7 @@ impl FusedCommitHandler<'_> {
         request: OffsetCommit,
     ) {
         let Some(ValidatedOffsets { group, offsets, refused, bytes }) =
-            validate_offsets(cx, self.queues, self.settings, token, request)
+            validate_offsets(cx, self.queues, self.transactions, self.settings, token, request)
         else {
             return;
         };

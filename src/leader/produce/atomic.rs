@@ -11,6 +11,7 @@ use crate::config::limits;
 use crate::leader::cleanup::clock_guard::DeletionTime;
 use crate::leader::cleanup::expiry::Expiry;
 use crate::leader::groups::Groups;
+use crate::leader::groups::kept::check_plain_write;
 use crate::leader::groups::offsets::{Commits, Fetches, check_offset};
 use crate::leader::proposals::{Proposals, Purpose};
 use crate::leader::queues::Queues;
@@ -141,6 +142,7 @@ impl AtomicHandler<'_> {
     fn check_change(&self, cx: &EventContext<'_>, change: &OffsetChange) -> Result<(), Refusal> {
         let OffsetChange { group, write, expected } = change;
         check_offset(cx.machine, self.queues, self.settings.offset_metadata_max_bytes, group, write)?;
+        check_plain_write(cx.machine, self.transactions, group, write)?;
         if expected.is_none() && self.groups.has_members(group) {
             return Err(Refusal::NonEmptyGroup);
         }

@@ -4,7 +4,7 @@ use super::stage::{Stage, Usage};
 use super::{PendingEndKind, Transaction, Transactions};
 use crate::leader::request::OffsetFetch;
 use crate::leader::{Ticket, earliest};
-use crate::types::TopicPartition;
+use crate::types::{TopicId, TopicPartition, relay};
 
 impl Transactions {
     /// Returns the number of live stages.
@@ -58,6 +58,20 @@ impl Transactions {
     pub fn stages_offset(&self, group: &str, partition: TopicPartition) -> bool {
         let holds = |stage: &Stage| stage.offsets.get(group).is_some_and(|offsets| offsets.contains_key(&partition));
         self.stages_of(group).any(|(_, stage)| holds(stage))
+    }
+
+    /// Returns whether a live stage holds a kept offset of the group for this partition.
+    pub fn stages_kept_offset(&self, group: &str, partition: TopicPartition) -> bool {
+        let mut staged = self.stages_of(group).filter_map(|(_, stage)| stage.offsets.get(group)?.get(&partition));
+        staged.any(|offset| relay::is_kept(&offset.write.metadata))
+    }
+
+    /// Returns the topics in which live stages hold kept offsets.
+    pub fn topics_of_kept_offsets(&self) -> impl Iterator<Item = TopicId> {
+        let groups = self.by_group.keys();
+        let staged =
+            groups.flat_map(|group| self.stages_of(group).filter_map(move |(_, stage)| stage.offsets.get(group)));
+        staged.flatten().filter(|(_, offset)| relay::is_kept(&offset.write.metadata)).map(|(of, _)| of.topic)
     }
 
     /// Returns whether an open transaction has any offset of a group.

@@ -154,6 +154,7 @@ fn explain(why: Refusal, offset: Option<usize>, is_applied: bool, (version, call
             return unavailable("the leader is overloaded, or has no room for more receipts or offsets");
         }
         Refusal::StorageError => return unavailable(super::DISK_FULL),
+        Refusal::PolicyViolation if offset.is_some() => "only a transaction may write a kept offset".to_owned(),
         Refusal::PolicyViolation => return unavailable(NOT_UPGRADED),
         Refusal::OriginalLost => return unavailable("a record repeats one that was not written; a retry stores it"),
         Refusal::MessageTooLarge => format!("the write has more than {ENTRY_BYTES_MAX} bytes, or a batch is too large"),

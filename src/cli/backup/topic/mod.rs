@@ -113,7 +113,10 @@ impl RestoreTopicArgs {
         let from = Restored::open(disk, &options.segments_dir, &self.name)?;
         let from =
             from.ok_or_else(|| format!("the backup has no topic {} at entry {}", self.name, report.last_index))?;
-        let content = from.content()?;
+        let mut content = from.content()?;
+        if name != self.name {
+            content.leave_out_kept_offsets();
+        }
         let is_whole = earlier.map_or(is_last_moment && is_own && name == self.name, |earlier| earlier.is_whole);
         let state = RestoreState { index: report.last_index, original: from.public_id(), is_whole };
         match earlier {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Fallible, Progress};
-use crate::cli::output::counted;
+use crate::cli::output::{counted, warn};
 use crate::disk::Disk;
 use crate::link::cursor::{Cursor, Fetched, Taken};
 use crate::log::offline::restore::segment_options;
@@ -16,7 +16,7 @@ use crate::state::command::OffsetWrite;
 use crate::state::queues::Queue;
 use crate::state::topics::Topic;
 use crate::types::records::aborted::AbortedFilter;
-use crate::types::{Offset, TopicId, TopicPartition};
+use crate::types::{Offset, TopicId, TopicPartition, relay};
 
 /// The size of one request, unless a batch is larger. The cluster's other writers wait behind each.
 const READ_BYTES: usize = 128 << 10;
@@ -36,6 +36,18 @@ pub(super) struct Content {
     pub groups: BTreeMap<String, Vec<OffsetWrite>>,
     pub share_groups: BTreeMap<String, Queues>,
     pub oldest_ms: Option<i64>,
+}
+
+impl Content {
+    /// Prepares a copy under another name. Nothing reads a kept offset there, and it would prevent the copy's deletion.
+    pub fn leave_out_kept_offsets(&mut self) {
+        self.groups.retain(|group, offsets| {
+            if offsets.extract_if(.., |write| relay::is_kept(&write.metadata)).count() > 0 {
+                warn(&format!("the kept offsets of group {group} are restored only under the topic's own name"));
+            }
+            !offsets.is_empty()
+        });
+    }
 }
 
 /// One share group's queues in the topic. Only their starts are restored.

@@ -100,7 +100,13 @@ pub(super) async fn commit(
     }
     let code = |response: &OffsetCommitResponse| first_refusal(response).map_or(0, |(error, _)| error.code());
     let response = settled(session, (request, COMMIT_VERSION), code).await?;
-    first_refusal(&response).map_or(Ok(()), |(error, place)| Err(of_kafka(error, &place)))
+    match first_refusal(&response) {
+        None => Ok(()),
+        Some((error @ E::PolicyViolation, place)) => {
+            Err(Failure::of_kafka(error.code(), format!("{place}: only a transaction may write a kept offset")))
+        }
+        Some((error, place)) => Err(of_kafka(error, &place)),
+    }
 }
 
 fn first_refusal(response: &OffsetCommitResponse) -> Option<(E, String)> {

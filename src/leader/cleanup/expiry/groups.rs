@@ -3,6 +3,8 @@
 //! A group is *abandoned* if it has had neither members nor commits for the retention time. The replicated state shows
 //! that, so any leader removes its offsets. A single old offset of another group may belong to a quiet partition of a
 //! running worker, which only the leader's memory shows. It therefore expires only in a term that has lasted as long.
+//!
+//! An offset whose metadata declares it as kept never expires.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
@@ -33,7 +35,7 @@ impl ExpiryHandler<'_> {
                     topic = (Some(of.topic), cx.machine.topics().readable(of.topic));
                 }
                 let goes = |name| offset.committed_ms < cutoff_ms && kept.as_ref().is_some_and(|kept| !kept(name));
-                if topic.1.is_none_or(|topic| goes(&topic.name)) {
+                if topic.1.is_none_or(|topic| goes(&topic.name) && !offset.is_kept()) {
                     if !page.has_room() {
                         break 'page;
                     }

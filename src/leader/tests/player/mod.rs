@@ -15,7 +15,7 @@
 //!     receipt             asks only for the receipt
 //! txnoffsets ID PID/EPOCH GROUP a-0=OFFSET … [member=M gen=N]
 //! end ID PID/EPOCH commit|abort
-//! commit GROUP a-0=OFFSET … [member=M gen=N]
+//! commit GROUP a-0=OFFSET … [member=M gen=N]      here and above, `OFFSET!` has the metadata of a kept offset
 //! fetch GROUP [a-0 …] [stable] [member=M epoch=E]
 //! join GROUP MEMBER|- [type=T] [reads=a,b] [session=MS]
 //! sync GROUP GENERATION MEMBER [MEMBER=a-0,a-1 …]

@@ -63,9 +63,9 @@ impl Player {
         let writes = words.iter().filter_map(|word| word.split_once('=')).filter(|(name, _)| name.contains('-'));
         let write = |(name, value): (&str, &str)| OffsetWrite {
             of: self.partition(name),
-            offset: Offset(value.parse().expect("an offset")),
+            offset: Offset(value.trim_end_matches('!').parse().expect("an offset")),
             leader_epoch: -1,
-            metadata: String::new(),
+            metadata: if value.ends_with('!') { crate::types::relay::KEPT.to_owned() } else { String::new() },
         };
         writes.map(write).collect()
     }
