@@ -515,7 +515,7 @@ def transactions():
                 "Delay of each relay",
                 "s",
                 "The age of the last relayed transaction. An idle table shows up to 5 s and one scrape interval. If it "
-                "keeps growing, read the output of `katomic relay run`. Empty without a relay.",
+                "keeps growing, `katomic relay status NAME` gives the cause. Empty without a relay.",
                 (
                     "{{redpanda_group}}",
                     "time() - max by (redpanda_group) "

@@ -14,8 +14,18 @@ groups:
           summary: "The relay {{ $labels.redpanda_group }} of {{ $labels.job }} is {{ $value | humanizeDuration }} behind its database"
           description: >-
             Its rows do not reach their topics, and PostgreSQL keeps its log for them until its disk is full or it invalidates the
-            slot. Read the relay's output: it says why it has stopped or keeps starting again. If the relay was retired, drop its
-            slot and delete this group. docs/relay.md has the steps.
+            slot. `katomic relay status NAME` says why it has stopped or waits; NAME is the group's name without katomic-relay-. If
+            the relay was retired, drop its slot and delete this group. docs/relay.md has the steps.
+      - alert: KatomicRelayStopped
+        # Looking back keeps it firing through a leader change, and while a supervisor starts the relay again and again.
+        expr: max by (job, relay, cause) (max_over_time(katomic_relay_state{state="stopped"}[2m]))
+        labels:
+          severity: critical
+        annotations:
+          summary: "The relay {{ $labels.relay }} of {{ $labels.job }} has stopped: {{ $labels.cause }}"
+          description: >-
+            It does not go on by itself. Its rows do not reach their topics, and PostgreSQL keeps its log for them.
+            `katomic relay status {{ $labels.relay }}` gives the cause in words, and docs/relay.md has the steps for each.
       - alert: KatomicDedupeKeysForgottenEarly
         # Every node counts the same keys. The middle one: a node that replays its log after a restart counts old ones again.
         expr: quantile by (job) (0.5, increase(katomic_dedupe_forgotten_early_total[10m])) > 0

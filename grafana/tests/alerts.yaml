@@ -774,3 +774,20 @@ tests:
         eval_time: 27m
         exp_samples: [{labels: '{alertname="KatomicRelayBehind",job="katomic"}', value: 1}]
       - {expr: *jobs, eval_time: 33m, exp_samples: []}
+  - name: a stopped relay alerts at once and through a leader change, but not one that waits or has no report
+    interval: 1m
+    input_series:
+      - {series: 'katomic_relay_state{job="katomic",instance="a",relay="r",state="running",cause=""}', values: '1x9 stale'}
+      - {series: 'katomic_relay_state{job="katomic",instance="a",relay="r",state="stopped",cause="bad_row"}', values: '_x10 1x4 stale'}
+      - {series: 'katomic_relay_state{job="katomic",instance="b",relay="r",state="stopped",cause="bad_row"}', values: '_x16 1x3 stale'}
+      - {series: 'katomic_relay_state{job="katomic",instance="a",relay="w",state="waiting",cause="standby"}', values: '1x25'}
+      - {series: 'katomic_relay_state{job="katomic",instance="a",relay="u",state="unknown",cause=""}', values: '1x25'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 9m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 10m
+        exp_samples: [{labels: '{alertname="KatomicRelayStopped",job="katomic"}', value: 1}]
+      - expr: *jobs
+        eval_time: 15m30s
+        exp_samples: [{labels: '{alertname="KatomicRelayStopped",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 23m, exp_samples: []}

@@ -14,6 +14,7 @@ from prometheus import Prometheus, dashboards, filled_in
 # Panels and rules that rightly show nothing in a healthy cluster: name, and why.
 EMPTY = {
     "overview: Unfit nodes, {{instance}} {{cause}}": "all nodes are fit",
+    "KatomicRelayStopped": "the relay runs",
     "KatomicLoginsFail": "the cluster has no SASL",
     "KatomicAclDenials": "the cluster has no authorizer",
     "KatomicCertificateExpiresSoon": "the cluster has no TLS",
@@ -91,6 +92,8 @@ METRICS = {
     "katomic_log_size_bytes": ("topic",),
     "katomic_group_lag_records": ("group", "topic", "partition"),
     "katomic_group_rebalances_total": ("group",),
+    "katomic_relay_state": ("relay", "state"),
+    "katomic_relay_retained_bytes": ("relay",),
     "katomic_api_errors_total": ("api", "error"),
     "katomic_fetch_holds_total": ("result",),
     "katomic_fetch_sent_bytes_total": (),

@@ -128,7 +128,9 @@ def relay(bootstrap: str, over: threading.Event) -> None:
     admin.create_topics([NewTopic("katomic-relay", 1, -1)])["katomic-relay"].result(30)
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "katomic-relay-orders"})
     while not over.wait(1):
-        consumer.commit(offsets=[TopicPartition("katomic-relay", 0, int(time.time()))], asynchronous=False)
+        now = int(time.time())
+        position = json.dumps({"report": {"state": "running", "retained_bytes": 65536, "at": now}})
+        consumer.commit(offsets=[TopicPartition("katomic-relay", 0, now, metadata=position)], asynchronous=False)
     consumer.close()
 
 

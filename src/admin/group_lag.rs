@@ -12,10 +12,11 @@ use serde_json::Value;
 
 use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
+use crate::state::group_offsets::CommittedOffset;
 use crate::state::groups::GroupHeader;
 use crate::state::topics::Topic;
 use crate::types::trees::CollectTree;
-use crate::types::{Offset, PartitionId, RELAY_TOPIC, TopicId, TopicPartition};
+use crate::types::{Offset, PartitionId, RELAY_TOPIC, TopicId, TopicPartition, relay};
 
 /// Returns the lag in one partition, or `None` if it does not exist. A negative committed offset counts as none.
 pub(super) fn lag(machine: &Machine, of: TopicPartition, committed: Option<Offset>) -> Option<i64> {
@@ -24,10 +25,16 @@ pub(super) fn lag(machine: &Machine, of: TopicPartition, committed: Option<Offse
     Some((partition.next_offset.0 - machine.position(of, from).0).max(0))
 }
 
+/// If the group is a relay's, returns the relay's name and position.
+pub(super) fn relay_of<'a>(machine: &'a Machine, id: &'a str) -> Option<(&'a str, &'a CommittedOffset)> {
+    let name = relay::name_in(id)?;
+    let of = TopicPartition { topic: machine.topics().named(RELAY_TOPIC)?.id, partition: 0 };
+    Some((name, machine.group_offsets().get(id, of)?))
+}
+
 /// If the group is a relay's, adds to what is shown of it when its last relayed transaction committed in its database.
 pub(super) fn with_relay_time(machine: &Machine, id: &str, mut shown: Value) -> Value {
-    let of = machine.topics().named(RELAY_TOPIC).map(|topic| TopicPartition { topic: topic.id, partition: 0 });
-    if let Some(position) = of.and_then(|of| machine.group_offsets().get(id, of)) {
+    if let Some((_, position)) = relay_of(machine, id) {
         shown["relayed_ms"] = position.offset.0.saturating_mul(1_000).into();
     }
     shown

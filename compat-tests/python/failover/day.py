@@ -34,7 +34,7 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
              "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
              "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader",
-             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling", "KatomicRelayBehind"}
+             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling", "KatomicRelayBehind", "KatomicRelayStopped"}
 
 began = time.monotonic()
 

@@ -21,6 +21,7 @@ Each node serves Prometheus metrics on its admin address, at `/metrics` and, wit
 
 - Only the leader exports metrics of groups and of replication lag, so a sum over all nodes counts them once.
 - Every group with members has metrics. Of the groups without members, only the 2,000 that committed last have them.
+  The groups of [relays](groups.md#the-state-of-a-relay) come first among those.
 - Groups get metrics for at most 10,000 partitions in all. Groups with members take precedence.
 - Some metrics appear only after their first event, such as the first error or the first compaction.
 - Katomic exports the series that Redpanda's published alert rules need. Name the scrape job `redpanda`. The rule for the HTTP

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::family::{self, Family, escaped};
-use crate::admin::group_lag::{Lags, lag};
+use crate::admin::group_lag::{Lags, lag, relay_of};
 use crate::admin::live_groups::ranked;
 use crate::leader::GroupCounts;
 use crate::state::Machine;
+use crate::types::relay::Condition;
 use crate::types::trees::CollectTree;
 
 /// The limit on series by group, topic and partition. Further groups have only their totals.
@@ -27,7 +28,9 @@ pub(super) struct Reported<'a> {
 
 impl<'a> Reported<'a> {
     pub fn of(machine: &'a Machine, groups_max: usize, mut series_max: usize) -> Self {
-        let all = ranked(machine);
+        let mut all = ranked(machine);
+        // A relay that has stopped commits no more, and its alerts must not end when other groups do.
+        all.sort_by_cached_key(|group| (!group.has_members, relay_of(machine, group.id).is_none()));
         let limit = all.partition_point(|group| group.has_members) + groups_max;
         let (groups, omitted) = all.split_at(limit.min(all.len()));
         let fitting =
@@ -108,6 +111,28 @@ pub(super) fn page(reported: &Reported<'_>, counts: &[GroupCounts]) -> String {
     family::page(&[consumers, rebalances, committed, behind, topics, lag_sum, lag_max, unstarted, omitted])
 }
 
+/// Renders what the positions of relays report.
+pub(super) fn relays_page(reported: &Reported<'_>, now_ms: i64) -> String {
+    let mut states = Family::gauge(
+        "katomic_relay_state",
+        "Always 1; the labels give a relay's state, and the cause for which it waits or has stopped",
+    );
+    let mut retained = Family::gauge(
+        "katomic_relay_retained_bytes",
+        "Log that PostgreSQL keeps for a relay's slot; absent unless the relay has reported it in the last 60 s",
+    );
+    let machine = &reported.machine;
+    for (name, position) in machine.group_offsets().iter().filter_map(|(group, _)| relay_of(machine, group)) {
+        let found = Condition::of(&position.metadata, Some(position.committed_ms), now_ms);
+        let (relay, cause) = (format!("relay=\"{}\"", escaped(name)), found.cause.unwrap_or_default());
+        states.add(&format!("{relay},state=\"{}\",cause=\"{cause}\"", found.state), 1.0);
+        if let Some(bytes) = found.retained_bytes {
+            retained.add(&relay, bytes as f64);
+        }
+    }
+    family::page(&[states, retained])
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,5 +182,30 @@ mod tests {
         {
             assert!(all.contains(line) && few.contains(line), "{line} in {few}");
         }
+    }
+
+    #[test]
+    fn relays_have_metrics_without_their_notes_however_many_groups_commit_later() {
+        let (of, mut machine) = (TopicPartition { topic: TopicId([1; 16]), partition: 0 }, Machine::default());
+        let new = NewTopic { id: of.topic, name: "katomic-relay".into(), partitions: 1, configs: Vec::new() };
+        machine.apply(LogIndex(1), Term(1), &Entry { now_ms: 0, command: Command::CreateTopics(vec![new]) });
+        let stopped = r#"{"report":{"state":"stopped","cause":"gap","note":"private","retained_bytes":9,"at":0}}"#;
+        let commits = [("katomic-relay-a", stopped), ("katomic-relay-old", "{}"), ("other", ""), ("reader", "")];
+        for ((group, metadata), index) in commits.into_iter().zip(2..) {
+            let write = OffsetWrite { of, offset: Offset(0), leader_epoch: -1, metadata: metadata.into() };
+            let command = Command::OffsetCommit(GroupOffsets { group: group.into(), offsets: vec![write] });
+            machine.apply(LogIndex(index), Term(1), &Entry { now_ms: index as i64, command });
+        }
+        let series = |now_ms| {
+            let page = relays_page(&Reported::of(&machine, 3, 10), now_ms);
+            page.lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect::<Vec<_>>()
+        };
+        let expected = [
+            r#"katomic_relay_state{relay="a",state="stopped",cause="gap"} 1"#,
+            r#"katomic_relay_state{relay="old",state="unknown",cause=""} 1"#,
+            r#"katomic_relay_retained_bytes{relay="a"} 9"#,
+        ];
+        assert_eq!(series(1_000), expected);
+        assert_eq!(series(61_000), expected[..2]);
     }
 }

@@ -150,6 +150,7 @@ fn render_all(state: &AdminState) -> String {
         if status.leader == Some(status.node_id) {
             let reported = groups::Reported::of(&machine, groups::GROUPS_MAX, groups::SERIES_MAX);
             pages.push(groups::page(&reported, &rooms.log.group_counts()));
+            pages.push(groups::relays_page(&reported, rooms.log.now().wall_ms));
             pages.push(retention::page(&rooms.log, &reported));
             pages.push(queues::page(&rooms.log, &machine));
         }

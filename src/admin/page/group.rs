@@ -15,12 +15,13 @@ use super::names::short;
 use super::{Named, Params, Reply, list, params, read_blocking, share_group};
 use crate::admin::AdminState;
 use crate::admin::cluster::refused;
-use crate::admin::group_lag::{lag, partitions_of, topics_of, with_relay_time};
+use crate::admin::group_lag::{lag, partitions_of, relay_of, topics_of, with_relay_time};
 use crate::leader::groups::consumer_protocol;
 use crate::state::Machine;
 use crate::state::command::FeatureLevel;
 use crate::state::groups::{GroupHeader, GroupMember, MemberState, StoredGroup};
 use crate::types::TopicPartition;
+use crate::types::relay::Condition;
 use crate::types::trees::CollectTree;
 
 /// `GET /v1/overview/group`
@@ -33,6 +34,10 @@ pub(super) async fn group(State(state): State<AdminState>, query: Params<Named>)
         };
         let shared = share_group::describe(&modules.log, &machine, id, skip);
         let mut answer = shared.unwrap_or_else(|| with_relay_time(&machine, id, describe(&machine, id, skip)));
+        if let Some((_, position)) = relay_of(&machine, id) {
+            let found = Condition::of(&position.metadata, Some(position.committed_ms), modules.log.now().wall_ms);
+            answer["relay"] = json!({ "state": found.state, "cause": found.cause });
+        }
         let settings = machine.share_groups().entry(id).map(|it| it.configs.clone()).unwrap_or_default();
         answer["settings"] = list(settings, 0, |(name, value)| json!({ "name": name, "value": short(&value) }));
         (StatusCode::OK, Json(answer))

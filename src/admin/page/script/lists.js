@@ -122,7 +122,8 @@ const consumerGroup = (seen, params, lag) => [
   element('h2', {}, 'Group ', name(seen.group)),
   seen.relayed_ms == null
     ? element('p', {}, `${seen.state ? `${seen.state}. ` : ''}Lag: ${counted(seen.lag, 'record')}.`)
-    : element('p', {}, `A relay. Its delay is ${since(seen.relayed_ms)}.`),
+    : element('p', {}, `A relay. Its delay is ${since(seen.relayed_ms)}. `,
+      `State: ${seen.relay.state}${seen.relay.cause ? ` (${seen.relay.cause})` : ''}.`),
   lag,
   seen.members ? groupMembers(seen.members) : note('Members are shown once the cluster has reached feature level 1.'),
   table('Partitions', seen.partitions, [
