@@ -123,7 +123,7 @@ fn text_within(
         response.map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?.map_err(failed)
     };
     let basic = |(user, password)| format!("Basic {}", BASE64.encode(format!("{user}:{password}")));
-    let basic = login.user.as_ref().zip(login.password.as_ref()).map(basic);
+    let basic = login.user.as_ref().zip(login.password().map_err(io::Error::other)?).map(basic);
     // The same variables hold the password for the Kafka port, which may have TLS where this one has none.
     let mut response = send(basic.as_ref().filter(|_| scheme == "https"))?;
     if scheme == "http" && basic.is_some() && response.status() == 401 {

@@ -3,14 +3,14 @@
 //! `--json` of the commands that use the admin port is added here too: a further field in their public argument types
 //! would break the code that constructs them.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
-use crate::config::boolean;
 use crate::config::security::client::{ClientTls, Credentials, SaslLogin};
 use crate::config::security::{Mechanism, Secret};
+use crate::config::{boolean, file};
 use crate::tls::client::ClientFiles;
 
 /// The commands that use a Kafka port.
@@ -38,7 +38,10 @@ pub(super) struct Login {
     /// The user's password, or the token for OAUTHBEARER. Other users of this machine can see a flag, but not the
     /// variable.
     #[arg(long, global = true, env = "KATOMIC_PASSWORD", hide_env_values = true, allow_hyphen_values = true)]
-    pub password: Option<String>,
+    password: Option<String>,
+    /// A file whose first line is the password or token. It is read again for each new login.
+    #[arg(long, global = true, env = "KATOMIC_PASSWORD_FILE", value_name = "FILE", value_parser = parse_path)]
+    password_file: Option<PathBuf>,
     /// SCRAM-SHA-256, SCRAM-SHA-512, PLAIN or OAUTHBEARER [default: SCRAM-SHA-256]
     #[arg(long, global = true, env = "KATOMIC_SASL_MECHANISM", value_name = "NAME")]
     sasl_mechanism: Option<String>,
@@ -67,6 +70,13 @@ pub(super) struct Login {
 /// Accepts the empty path of a variable that is set to nothing.
 fn parse_path(value: &str) -> Result<PathBuf, std::convert::Infallible> {
     Ok(value.into())
+}
+
+fn read_password(path: &Path) -> Result<String, String> {
+    let failed = |why: &dyn std::fmt::Display| format!("the password file {}: {why}", path.display());
+    let text = file::read_text(path).map_err(|error| failed(&error))?;
+    let first = text.split(['\r', '\n']).next().filter(|line| !line.is_empty());
+    first.map(str::to_owned).ok_or_else(|| failed(&"its first line is empty"))
 }
 
 fn parse_flag(value: &str) -> Result<bool, &'static str> {
@@ -143,13 +153,22 @@ impl Login {
         for text in [&mut self.user, &mut self.password, &mut self.sasl_mechanism] {
             text.take_if(|text| text.is_empty());
         }
-        for path in [&mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key] {
+        for path in [&mut self.password_file, &mut self.tls_ca, &mut self.tls_cert, &mut self.tls_key] {
             path.take_if(|path| path.as_os_str().is_empty());
         }
         if self.tls_key.is_some() && self.tls_cert.is_none() {
             return Err("--tls-key needs --tls-cert".to_owned());
         }
+        if self.password.is_some() && self.password_file.is_some() {
+            return Err("give either a password (--password, KATOMIC_PASSWORD) or its file (--password-file, \
+                        KATOMIC_PASSWORD_FILE), not both"
+                .to_owned());
+        }
         self.mechanism()?;
+        // A pipe can be read only once.
+        if let Some(pipe) = self.password_file.take_if(|path| path.exists() && !path.is_file()) {
+            self.password = Some(read_password(&pipe)?);
+        }
         Ok(self)
     }
 
@@ -159,6 +178,7 @@ impl Login {
         if asks_for_tls(addresses) {
             login.tls = Some(true);
         }
+        login.password_file.take_if(|_| options.iter().any(|option| option.starts_with("pass=")));
         for option in options {
             login.apply(option, false).map_err(|error| error.replacen("-X", "--vs-option", 1))?;
         }
@@ -194,11 +214,22 @@ impl Login {
         let name = self.sasl_mechanism.as_deref().unwrap_or(Mechanism::ALL[0].0);
         let known = Mechanism::ALL.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.trim()));
         let mechanism = known.ok_or_else(|| format!("unknown SASL mechanism {name}"))?.1;
-        match (&self.user, &self.password) {
-            (None, None) if self.sasl_mechanism.is_none() => Ok(None),
-            (user, Some(_)) if user.is_some() || mechanism == Mechanism::OAuthBearer => Ok(Some(mechanism)),
-            _ => Err("a login needs both --user and --password, or KATOMIC_USER and KATOMIC_PASSWORD".to_owned()),
+        match (&self.user, self.has_password()) {
+            (None, false) if self.sasl_mechanism.is_none() => Ok(None),
+            (user, true) if user.is_some() || mechanism == Mechanism::OAuthBearer => Ok(Some(mechanism)),
+            _ => Err("a login needs both --user and --password, or KATOMIC_USER and KATOMIC_PASSWORD; \
+                      --password-file can replace the password"
+                .to_owned()),
         }
+    }
+
+    fn has_password(&self) -> bool {
+        self.password.is_some() || self.password_file.is_some()
+    }
+
+    /// Returns the password. Each call reads its file, so that a command that runs for long follows a change.
+    pub fn password(&self) -> Result<Option<String>, String> {
+        self.password_file.as_deref().map_or_else(|| Ok(self.password.clone()), |path| read_password(path).map(Some))
     }
 
     /// Returns the TLS files and the login for a Kafka port.
@@ -210,13 +241,13 @@ impl Login {
         };
         Ok(Credentials {
             tls: self.tls().map(ClientTls::from),
-            login: self.mechanism()?.zip(self.password.clone()).map(login),
+            login: self.mechanism()?.zip(self.password()?).map(login),
         })
     }
 
     /// Returns whether the flags give this client a principal of its own.
     pub fn has_identity(&self) -> bool {
-        self.password.is_some() || self.tls_cert.is_some()
+        self.has_password() || self.tls_cert.is_some()
     }
 
     /// Returns the files for TLS, or `None` if the flags ask for none.
@@ -224,5 +255,39 @@ impl Login {
         let identity = self.tls_cert.as_deref().map(|chain| (chain, self.tls_key.as_deref().unwrap_or(chain)));
         let files = ClientFiles { truststore: self.tls_ca.as_deref(), identity };
         self.tls.unwrap_or(files.truststore.is_some() || identity.is_some()).then_some(files)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_file(path: &Path) -> Login {
+        Login { user: Some("ann".to_owned()), password_file: Some(path.to_owned()), ..Login::default() }
+    }
+
+    #[test]
+    fn a_password_file_is_read_at_each_login_without_its_line_break_or_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let login = with_file(file.path()).finished().unwrap();
+        for (text, password) in [("a", "a"), ("b\n", "b"), ("\u{feff}c\r\n\r\n", "c"), (" d é \n", " d é ")] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(login.credentials().unwrap().login.unwrap().password.0, password);
+        }
+        let other = login.for_other_broker("a:1", &["pass=own".to_owned()]).unwrap();
+        assert_eq!(other.password().unwrap().as_deref(), Some("own"));
+        std::fs::write(&file, "\nsecret").unwrap();
+        assert!(login.password().unwrap_err().ends_with("its first line is empty"));
+        drop(file);
+        assert!(login.has_identity() && login.password().unwrap_err().starts_with("the password file /"));
+    }
+
+    #[test]
+    fn a_password_file_needs_a_user_and_excludes_a_password() {
+        let error = |login: Login| login.finished().err().unwrap_or_default();
+        let given = with_file(Path::new("missing"));
+        assert!(error(Login { password: Some("a".to_owned()), ..given.clone() }).ends_with("not both"));
+        assert_eq!(error(Login { password: Some(String::new()), ..given.clone() }), "");
+        assert!(error(Login { user: None, ..given }).contains("needs both --user"));
     }
 }

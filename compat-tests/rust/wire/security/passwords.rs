@@ -126,3 +126,22 @@ fn a_node_with_tls_alone_takes_its_stored_users() {
     assert_eq!(site.admitting("CN=chief"), ALL);
     assert_eq!(site.admitting("unknown"), NONE);
 }
+
+#[test]
+fn commands_take_the_password_from_a_file_on_the_kafka_port_and_the_admin_port() {
+    let node = Secured::start(&["katomic.admin.require.auth=true"]);
+    std::fs::write(node.path("password"), format!("\u{feff}{PASSWORD}\r\n")).unwrap();
+    let with_file = |words: &str| node.command(words).env("KATOMIC_PASSWORD_FILE", "password");
+    assert!(with_file("topic list").run().failed().err.contains("not both"));
+    let alone = |words: &str| with_file(words).env("KATOMIC_PASSWORD", "");
+    let commands = [alone("user list"), alone("cluster status").admin(&node.nodes[0].admin)];
+    for command in &commands {
+        command.until_ok();
+    }
+    std::fs::write(node.path("password"), "wrong\n").unwrap();
+    for command in &commands {
+        command.run().failed();
+    }
+    let piped = node.command("user list --password-file /dev/stdin").env("KATOMIC_PASSWORD", "");
+    piped.run_with(PASSWORD).ok();
+}
