@@ -7,7 +7,7 @@ use serde_json::{Map, Value};
 use serde_saphyr::DuplicateKeyPolicy::{FirstWins, LastWins};
 
 use crate::cli::output::counted;
-use crate::config::file;
+use crate::config::{blanks, file};
 
 /// The most parts of a key, which bounds the nesting of the file.
 const KEY_PARTS_MAX: usize = 16;
@@ -39,10 +39,23 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
 }
 
 fn examine(text: &str, repeated: &mut Vec<String>) -> Result<Value, String> {
-    // The parser's message quotes the text, which may hold secrets.
-    let invalid = |error: serde_saphyr::Error| {
-        format!("not valid YAML{}", error.location().map_or(String::new(), |at| format!(" in line {}", at.line())))
-    };
+    blanks::check(text, |text| parse_syntax(text, &mut Vec::new())).map_err(|why| format!("not valid YAML: {why}"))?;
+    parse_syntax(text, repeated)
+}
+
+/// Describes an error. The parser's message quotes the text, which may hold secrets.
+fn describe(text: &str, error: &serde_saphyr::Error) -> String {
+    let Some(number) = error.location().map(|at| at.line() as usize) else { return "not valid YAML".to_owned() };
+    // Such a tab is wrong even if no number of spaces is right. JSON may have it.
+    let has_tab = |line: &str| line.trim_start_matches(' ').starts_with('\t');
+    if text.lines().nth(number.saturating_sub(1)).is_some_and(has_tab) && !text.trim_start().starts_with(['[', '{']) {
+        return format!("not valid YAML: {}", blanks::complaint(number, '\t'));
+    }
+    format!("not valid YAML in line {number}")
+}
+
+fn parse_syntax(text: &str, repeated: &mut Vec<String>) -> Result<Value, String> {
+    let invalid = |error: serde_saphyr::Error| describe(text, &error);
     let options = |policy| serde_saphyr::options! { strict_booleans: true, duplicate_keys: policy };
     let [first, last] = [FirstWins, LastWins].map(|it| serde_saphyr::from_str_with_options(text, options(it)));
     let mut value: Value = first.map_err(invalid)?;
@@ -188,7 +201,7 @@ fn string(text: &str) -> String {
     if is_simple && serde_saphyr::from_str(text).is_ok_and(|read: Value| read == text) {
         text.to_owned()
     } else {
-        Value::from(text).to_string()
+        blanks::escaped(&Value::from(text).to_string())
     }
 }
 
@@ -212,7 +225,33 @@ mod tests {
         let value = json!({
             "strings": ["true", "no", "12", "1e3", "null", "", "a: b", "x\ny", "#", "é", "0.0.0.0", "compact,delete"],
             "nested": [{ "host": { "port": 1 }, "list": [[1, 2], []] }, {}], "none": null, "a key": -1,
+            "a\u{a0}key": "a\u{200b}b",
         });
         assert_eq!(parse(&format(&value)), Ok(value));
+    }
+
+    #[test]
+    fn a_misleading_blank_in_yaml_is_read_or_named() {
+        let text =
+            "# a\u{a0}b\nredpanda:\n  rack: secret # c\n  api:\n    - name: 'a'\n      port: 1\n  b: [c, d]\ne: f\n";
+        blanks::try_everywhere(text, |text| parse(text).map(|value| value.to_string()));
+        let kept = parse("a: b\u{a0}c\nd: \"\u{a0}\\u200b\"\t# e\nf: |\n  \tg\u{a0}h\n");
+        assert_eq!(kept, Ok(json!({ "a": "b\u{a0}c", "d": "\u{a0}\u{200b}", "f": "\tg\u{a0}h\n" })));
+    }
+
+    #[test]
+    fn a_tab_that_indents_yaml_is_named_with_its_line() {
+        for (text, line) in [
+            ("a:\n\tb: secret\n\tc:\n\t\td: 1\n", 2),
+            ("#\ta\na:\n  b: \"\t\"\n\tc: 1\n", 4),
+            ("a:\n   b: 1\n\tc: 1\n", 3),
+            ("a:\n    b: x\n\n\tc: 1\nd: 2\n", 4),
+            ("a:\n\t- b\n\t- c\n", 2),
+        ] {
+            let expected = format!("not valid YAML: line {line} has a tab (U+0009); replace it with spaces");
+            assert_eq!(parse(text), Err(expected), "{text:?}");
+        }
+        assert_eq!(parse("{\n\t\"a\": 1\n}"), Ok(json!({ "a": 1 })));
+        assert_eq!(parse("a: 1 #\t\u{a0}\nb: c: d\n"), Err("not valid YAML in line 2".to_owned()));
     }
 }

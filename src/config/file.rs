@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::{Deserialize, Deserializer};
 
 use super::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
-use super::{Choices, ConfigError, SettingValue, kafka_file};
+use super::{Choices, ConfigError, SettingValue, blanks, kafka_file};
 use crate::types::settings::names;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -62,13 +62,18 @@ fn flatten(value: &mut toml::Value) {
     }
 }
 
-/// Parses a TOML file. `unknown` gets a message for each key that is left out.
-fn parse_toml(text: &str, unknown: &mut Vec<String>) -> Result<Choices, String> {
+fn parse_syntax<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, String> {
     // The parser's own text quotes the line, which may hold a secret.
-    let mut table: toml::Table = toml::from_str(text).map_err(|error: toml::de::Error| {
+    toml::from_str(text).map_err(|error: toml::de::Error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         format!("TOML parse error at line {}: {}", before.split('\n').count(), error.message())
-    })?;
+    })
+}
+
+/// Parses a TOML file. `unknown` gets a message for each key that is left out.
+fn parse_toml(text: &str, unknown: &mut Vec<String>) -> Result<Choices, String> {
+    blanks::check(text, parse_syntax)?;
+    let mut table: toml::Table = parse_syntax(text)?;
     let explain = |key: &String| match names::nearest(key, KEYS.split_whitespace()) {
         Some(near) => format!("unknown field `{key}`; did you mean `{near}`?"),
         None => format!("unknown field `{key}`; settings belong under [set]"),
@@ -109,6 +114,7 @@ impl Choices {
         let failed = |reason: String| ConfigError::File { path: path.into(), reason };
         let text = read_text(path).map_err(|error| failed(error.to_string()))?;
         if has_extension(path, &["properties"]) {
+            kafka_file::check_blanks(&text).map_err(failed)?;
             let mut set = kafka_file::parse(&text);
             // Kafka reads an empty value as none.
             set.retain(|_, value| *value != SettingValue::Text(String::new()));
@@ -147,6 +153,22 @@ mod tests {
     fn a_toml_syntax_error_gives_the_line_number_but_not_its_content() {
         let error = from_toml("[set]\nkatomic.store.secret.key = hunter2\n").unwrap_err();
         assert!(error.contains("at line 2: ") && !error.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn a_misleading_blank_in_toml_or_properties_is_read_or_named() {
+        let toml = "# a\u{a0}b\u{200b}\nmode = 'dev' # c\nseeds = ['a', 'b']\n[set]\n\"a.b\" = \"secret\"\n";
+        let properties = "# a\u{a0}b\u{200b}\nbroker.rack = secret\n  node.id 1\nlog.dirs=/a\n";
+        for (text, end) in [(toml, ".toml"), (properties, ".properties")] {
+            let file = tempfile::NamedTempFile::with_suffix(end).unwrap();
+            blanks::try_everywhere(text, |text| {
+                std::fs::write(&file, text).unwrap();
+                let read = Choices::from_file(file.path()).map_err(|error| error.to_string())?;
+                Ok(format!("{:?}", (read.mode, read.seeds, read.set)))
+            });
+        }
+        let rack = |value: &str| from_toml(&format!("\track = \"{value}\"")).unwrap().rack.unwrap();
+        assert_eq!([rack("a\u{a0}b"), rack("a\\u200b"), rack("ه\u{200c}ا")], ["a\u{a0}b", "a\u{200b}", "ه\u{200c}ا"]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::Address;
-use super::{Choices, ConfigError, SettingValue};
+use super::{Choices, ConfigError, SettingValue, blanks};
 use crate::types::trees::CollectTree;
 
 /// Returns the values of a file. As in Java, a later value replaces an earlier one.
@@ -16,6 +16,11 @@ pub(crate) fn repeated(text: &str) -> BTreeSet<String> {
     let last = parse(text);
     let is_replaced = |(name, value): &(String, String)| last[name] != SettingValue::Text(value.clone());
     pairs(text).into_iter().filter(is_replaced).map(|(name, _)| name).collect_tree()
+}
+
+/// Fails if a character that cannot be seen changes a name or a value.
+pub(crate) fn check_blanks(text: &str) -> Result<(), String> {
+    blanks::check(text, |text| Ok(pairs(text).into_iter().map(|(name, it)| serde_json::json!({ name: it })).collect()))
 }
 
 /// Splits a file in the syntax of Java's `Properties` into names and values.
@@ -31,7 +36,8 @@ pub(super) fn pairs(text: &str) -> Vec<(String, String)> {
             line.pop();
             line += lines.next().unwrap_or_default();
         }
-        let (name, rest) = line.split_at(line.find(['=', ':', ' ', '\t']).unwrap_or(line.len()));
+        let (name, rest) =
+            line.split_at(line.find(|it: char| it == '=' || it == ':' || it.is_whitespace()).unwrap_or(line.len()));
         let rest = rest.trim_start();
         let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
         all.push((unescaped(name), unescaped(value)));

@@ -37,6 +37,7 @@
 //! Finally, test its effect as `compat-tests/rust/wire/README.md` shows, and run `scripts/fix.sh --golden`.
 
 pub mod address;
+pub(crate) mod blanks;
 pub(crate) mod boolean;
 pub(crate) mod cluster;
 pub(crate) mod escape;

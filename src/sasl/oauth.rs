@@ -16,6 +16,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::{OTHER_IDENTITY, scram};
+use crate::config::blanks;
 use crate::config::security::{Dialect, KeySource, OAuthSettings};
 use crate::tls::client::ClientFiles;
 
@@ -236,8 +237,9 @@ fn fetch(settings: &OAuthSettings) -> Result<Keys, String> {
     let set = match &settings.keys {
         KeySource::File(path) => {
             let text = std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-            let set = serde_json::from_str(text.trim_start_matches('\u{feff}'));
-            set.map_err(|error| format!("{}: {error}", path.display()))?
+            let text = text.trim_start_matches('\u{feff}');
+            blanks::check_json(text).map_err(|why| format!("{}: {why}", path.display()))?;
+            serde_json::from_str(text).map_err(|error| format!("{}: {error}", path.display()))?
         }
         KeySource::Url(url) => get(settings, url)?,
         KeySource::Discovery(url) => {

@@ -8,6 +8,7 @@ use rustls::{ClientConfig, RootCertStore};
 use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig};
 
 use super::files;
+use crate::config::blanks;
 use crate::config::security::client::ClientTls;
 
 /// The files of a client.
@@ -74,8 +75,9 @@ impl ClientFiles<'_> {
         };
         let identity = |(chain, key): (&Path, &Path)| {
             let chain = convert(files::certificates(chain, &files::read(chain)?)?);
-            let key =
-                PrivateKey::from_pem(&files::read(key)?).map_err(|_| format!("{}: no private key", key.display()))?;
+            let text = blanks::plain(&String::from_utf8_lossy(&files::read(key)?));
+            let pem = text.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+            let key = PrivateKey::from_pem(pem.as_bytes()).map_err(|_| format!("{}: no private key", key.display()))?;
             Ok::<_, String>(ClientCert::new_with_certs(&chain, key))
         };
         let builder = TlsConfig::builder().unversioned_rustls_crypto_provider(files::provider());

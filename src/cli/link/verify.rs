@@ -1,6 +1,5 @@
 //! `katomic link verify`: compares the mirrors with the source, and shows its progress.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -10,15 +9,14 @@ use super::ask;
 use super::status::duration;
 use crate::cli::login;
 use crate::cli::output::{Output, counted, warn};
-use crate::config::escape;
 use crate::config::security::client::{Credentials, LinkSource};
+use crate::config::{escape, file, kafka_file};
 use crate::link::source::Source;
 use crate::link::verify::{Comparison, Mirror, Verified};
 use crate::state::link::{Patterns, Scope};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The two clusters.
 #[derive(Debug, Args)]
@@ -38,9 +36,9 @@ pub(super) struct VerifyArgs {
 }
 
 fn read_credentials(path: &Path) -> Result<Credentials, String> {
-    let (in_file, mut text) = (|error: &dyn std::fmt::Display| format!("{}: {error}", path.display()), String::new());
-    let file = std::fs::File::open(path);
-    file.and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text)).map_err(|error| in_file(&error))?;
+    let in_file = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let text = file::read_text(path).map_err(|error| in_file(&error))?;
+    kafka_file::check_blanks(&text).map_err(|error| in_file(&error))?;
     let (credentials, ignored) = Credentials::of_file(&text).map_err(|error| in_file(&error))?;
     if !ignored.is_empty() {
         warn(&in_file(&format!("these settings are not used: {}", ignored.join(", "))));

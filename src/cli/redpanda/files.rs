@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::properties::Findings;
-use crate::config::{Choices, Origin, SettingValue, file};
+use crate::config::{Choices, Origin, SettingValue, blanks, file};
 
 /// The file with the cluster's properties, beside the node's.
 pub(in crate::cli) const BOOTSTRAP_YAML: &str = ".bootstrap.yaml";
@@ -15,7 +15,8 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// Returns whether a line of a file begins with this text. A pipe is not read, because that would empty it.
 fn has_line(path: &Path, start: &str) -> bool {
-    path.is_file() && file::read_text(path).is_ok_and(|text| text.lines().any(|line| line.starts_with(start)))
+    path.is_file()
+        && file::read_text(path).is_ok_and(|text| blanks::plain(&text).lines().any(|line| line.starts_with(start)))
 }
 
 /// Returns whether a file is Redpanda's. Entry scripts write it under any name.

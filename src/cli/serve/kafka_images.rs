@@ -7,7 +7,7 @@ use super::variables::Variables;
 use crate::cli::redpanda::properties::Findings;
 use crate::config::security::jaas;
 use crate::config::settings::Settings;
-use crate::config::{Choices, ConfigError, SettingValue, file};
+use crate::config::{Choices, ConfigError, SettingValue, blanks, file};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};
 use crate::types::trees::CollectTree;
 
@@ -175,8 +175,11 @@ pub(super) fn jaas_file(variables: &Variables) -> Option<PathBuf> {
 }
 
 pub(super) fn read_jaas(path: &Path) -> Result<Choices, ConfigError> {
-    let malformed = || ConfigError::File { path: path.into(), reason: "not a JAAS file".to_owned() };
-    jaas::settings_of_file(&read(path)?).map(choices).ok_or_else(malformed)
+    let (text, failed) = (read(path)?, |reason| ConfigError::File { path: path.into(), reason });
+    let parse = |text: &str| jaas::settings_of_file(text).ok_or_else(|| "not a JAAS file".to_owned());
+    let words = |(name, value): (String, String)| serde_json::json!({ name: Vec::from_iter(value.split_whitespace()) });
+    blanks::check(&text, |text| Ok(parse(text)?.into_iter().map(words).collect())).map_err(failed)?;
+    parse(&text).map(choices).map_err(failed)
 }
 
 #[cfg(test)]
@@ -189,5 +192,14 @@ mod tests {
         let mut findings = Findings::default();
         let choices = settings(&names.map(|name| (name.to_owned(), "true".to_owned())).into(), &mut findings);
         assert_eq!((choices.set.len(), findings.problems.len(), findings.warnings.len()), (0, 0, names.len()));
+    }
+
+    #[test]
+    fn a_misleading_blank_in_a_jaas_file_is_read_or_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        blanks::try_everywhere("KafkaServer {\n  Module required user_a=\"secret\";\n};\n", |text| {
+            std::fs::write(&file, text).unwrap();
+            read_jaas(file.path()).map(|it| format!("{:?}", it.set)).map_err(|error| error.to_string())
+        });
     }
 }

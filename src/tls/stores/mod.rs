@@ -13,6 +13,8 @@ use x509_cert::Certificate;
 use x509_cert::der::asn1::{Any, ObjectIdentifier};
 use x509_cert::der::{Decode, Encode, Tag, TagNumber};
 
+use crate::config::blanks;
+
 /// The first byte of everything in DER that is read here.
 const SEQUENCE: u8 = 0x30;
 
@@ -46,7 +48,7 @@ impl Store<'_> {
 
     /// Returns the PEM objects whose label ends like this. They may be indented, or stand in one line.
     fn pem(self, label: &str) -> Result<Vec<Vec<u8>>, String> {
-        let (text, mut all) = (String::from_utf8_lossy(self.bytes), Vec::new());
+        let (text, mut all) = (blanks::plain(&String::from_utf8_lossy(self.bytes)), Vec::new());
         let lines: Vec<&str> = text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with('#')).collect();
         let text = lines.concat().replace(r"\n", "");
         for (own, rest) in text.split("-----BEGIN ").skip(1).filter_map(|part| part.split_once("-----")) {

@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use crate::cli::rpk::key_and_value;
 use crate::cli::rpk::print::plain;
 use crate::cli::yaml;
-use crate::config::file;
+use crate::config::{blanks, file};
 
 #[derive(Args)]
 pub(in crate::cli::rpk) struct Source {
@@ -38,7 +38,9 @@ impl Source {
             _ => return Err(format!("{}: give --type avro, protobuf or json", path.display())),
         };
         let references = references(self.references.as_deref().unwrap_or_default())?;
-        Ok(json!({ "schema": read(path)?, "schemaType": kind, "references": references }))
+        let schema = read(path)?;
+        blanks::check_schema(&schema).map_err(|why| format!("{}: {why}", path.display()))?;
+        Ok(json!({ "schema": schema, "schemaType": kind, "references": references }))
     }
 }
 
@@ -49,6 +51,7 @@ fn references(given: &str) -> Result<Vec<Value>, String> {
     }
     let text = read(path)?;
     if !file::has_extension(path, &["json", "yaml", "yml"]) {
+        blanks::check_words(&text).map_err(|why| format!("{given}: {why}"))?;
         return text.lines().filter(|it| !it.trim().is_empty()).map(|it| reference(it.split_whitespace())).collect();
     }
     let Value::Array(items) = yaml::parse(&text).map_err(|why| format!("{given}: {why}"))? else {
