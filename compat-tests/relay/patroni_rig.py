@@ -80,7 +80,8 @@ class Member:
                 "authentication": {"superuser": {"username": ROLE}, "replication": {"username": REPLICATOR}},
                 "pg_hba": [f"host {database} all {HOST}/32 trust" for database in ("all", "replication")],
                 "basebackup": ["no-sync", {"checkpoint": "fast"}],
-                "parameters": {"unix_socket_directories": str(self.patroni.home)},
+                # With `mmap`, a kill leaves no files in /dev/shm.
+                "parameters": {"unix_socket_directories": str(self.patroni.home), "dynamic_shared_memory_type": "mmap"},
             },
         }
 
@@ -97,7 +98,7 @@ class Member:
                 os.kill(pid, signal.SIGSTOP)
 
     def kill(self, how: signal.Signals = signal.SIGKILL) -> None:
-        """Ends Patroni first, so that it cannot react. SIGKILL leaves shared memory behind until the next start."""
+        """Ends Patroni first, so that it cannot react."""
         self.is_up = False
         self.process.kill()
         try:
