@@ -7,6 +7,7 @@ mod output;
 mod piping;
 mod reading;
 mod refusals;
+mod relays;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::protocol::StrBytes;

@@ -2,6 +2,7 @@
 
 mod config;
 pub(super) mod members;
+pub(super) mod relay;
 pub(super) mod share;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,7 +152,8 @@ fn no_such_group(group: &str) -> String {
 
 fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     const COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "log_end", "lag", "reader", "state"];
-    const RELAY_COLUMNS: &[&str] = &["group", "topic", "partition", "committed", "delay_seconds"];
+    const RELAY_COLUMNS: &[&str] =
+        &["group", "topic", "partition", "committed", "delay_seconds", "relay_state", "cause"];
     // Each kind of group has its own table.
     let mut tables: BTreeMap<&'static [&'static str], Vec<Value>> = BTreeMap::new();
     for group in distinct(groups) {
@@ -163,7 +165,7 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
                 if members.state == "Dead" && rows.is_empty() {
                     return Err(no_such_group(group));
                 }
-                (if note_relay_delay(&mut rows) { RELAY_COLUMNS } else { COLUMNS }, rows)
+                (if relay::describe(client, group, &mut rows)? { RELAY_COLUMNS } else { COLUMNS }, rows)
             }
         };
         tables.entry(if groups.len() > 1 { columns } else { &columns[1..] }).or_default().extend(rows);
@@ -171,16 +173,6 @@ fn describe(client: &mut Client, groups: &[String]) -> Result<Output, String> {
     let all: Value = tables.values().flatten().cloned().collect();
     let texts: Vec<_> = tables.into_iter().map(|(columns, rows)| Output::Rows(columns, rows).render(false)).collect();
     Ok(Output::Document(texts.join("\n"), all))
-}
-
-/// Adds a relay's delay, and returns whether these rows are a relay's. Its one offset is a time in Unix seconds.
-fn note_relay_delay(rows: &mut [Value]) -> bool {
-    let [row] = rows else { return false };
-    let Some(seconds) = row["committed"].as_i64().filter(|_| row["topic"] == crate::types::RELAY_TOPIC) else {
-        return false;
-    };
-    row["delay_seconds"] = json!((super::records::now_ms() / 1_000).saturating_sub(seconds).max(0));
-    true
 }
 
 /// Returns a row for each partition of the topics that a group has an offset in, or that a member reads. Without an
@@ -221,8 +213,9 @@ pub(super) fn partition_rows(client: &mut Client, group: &str, members: &Members
     Ok(rows)
 }
 
-/// Fails if the group has members or is a share group, so that no offsets can be committed from outside.
+/// Fails if the group has members, or is a share group or a relay's, so that no offsets can be committed from outside.
 pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(), String> {
+    relay::check_may_change(client, group)?;
     if share::find(client, group)?.is_some() {
         return Err(format!("{group} is a share group; read it with `katomic topic consume --share`"));
     }
@@ -235,6 +228,7 @@ pub(super) fn check_has_no_members(client: &mut Client, group: &str) -> Result<(
 /// Finds the new offsets of a group, and commits them if the arguments say so. Returns a row for each partition.
 pub(super) fn reset(client: &mut Client, args: &ResetArgs) -> Result<Vec<Value>, String> {
     let group = &args.group;
+    relay::check_may_change(client, group)?;
     let is_share = args.share || share::find(client, group)?.is_some();
     let before = if is_share { share::queues(client, group)?.starts } else { committed(client, group)? };
     if !args.create && !is_share && before.is_empty() && Members::fetch(client, group)?.state == "Dead" {

@@ -14,7 +14,7 @@ use crate::cli::client::{Client, EARLIEST, offsets, text, topic_name};
 use crate::cli::group::{self, Committed, ResetArgs, share};
 use crate::cli::lists::unquoted;
 use crate::cli::records::position::Position;
-use crate::config::file;
+use crate::config::{blanks, file};
 
 const TRIM_WITHIN_MS: i32 = 30_000;
 
@@ -116,7 +116,12 @@ fn read(path: &Path, fields: &[&str], topic: Option<&str>) -> Result<Committed, 
             };
             all.iter().map(|of| fields.iter().map(|field| word(of, field)).collect()).collect()
         }
-        _ => content.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect(),
+        // No line of words has a colon.
+        Err(why) if content.contains(':') => return Err(failed(why)),
+        _ => {
+            blanks::check_words(&content).map_err(failed)?;
+            content.lines().map(|line| line.split_whitespace().map(str::to_owned).collect()).collect()
+        }
     };
     for (words, topic) in rows.iter_mut().filter(|words| !words.is_empty()).zip(topic.iter().cycle()) {
         if words.len() < fields.len() {
@@ -146,6 +151,7 @@ impl Seek {
         const HEAD: &str = "TOPIC PARTITION PRIOR-OFFSET CURRENT-OFFSET";
         let Self { group, topics, allow_new_topics: create, format, .. } = self;
         let shown = |rows: Vec<Value>| format.table(HEAD, "topic partition prior_offset current_offset", rows);
+        group::relay::check_may_change(client, &group)?;
         let before = group::positions(client, &group)?;
         if let Some(to) = self.to {
             let is_new = |topic: &&String| before.keys().all(|(known, _)| known != *topic);
@@ -184,6 +190,7 @@ impl Seek {
 impl Delete {
     pub fn run(self, client: &mut Client) -> Result<Reply, String> {
         const FIELDS: &str = "topic partition status";
+        group::relay::check_may_change(client, &self.group)?;
         let mut all = self.from_file.map(|path| read(&path, &WITH_OFFSET[..2], None)).transpose()?.unwrap_or_default();
         for typed in &self.topic {
             let (name, only) = typed.split_once(':').map_or((&**typed, None), |(name, only)| (name, Some(only)));
