@@ -25,7 +25,7 @@ groups:
           summary: "The relay {{ $labels.relay }} of {{ $labels.job }} has stopped: {{ $labels.cause }}"
           description: >-
             It does not go on by itself. Its rows do not reach their topics, and PostgreSQL keeps its log for them.
-            `katomic relay status {{ $labels.relay }}` gives the cause in words, and docs/relay.md has the steps for each.
+            `katomic relay status NAME` gives the cause in words, and docs/relay.md has the steps for each.
       - alert: KatomicDedupeKeysForgottenEarly
         # Every node counts the same keys. The middle one: a node that replays its log after a restart counts old ones again.
         expr: quantile by (job) (0.5, increase(katomic_dedupe_forgotten_early_total[10m])) > 0
