@@ -29,6 +29,7 @@ SPECIAL = {
         "apt-get install libnginx-mod-http-lua lua-nginx-kafka",
     ),
     "postgresql": ("ls /usr/lib/postgresql/*/bin/initdb", "apt-get install postgresql"),
+    "pg_partman": ("ls /usr/share/postgresql/*/extension/pg_partman.control", "apt-get install postgresql-15-partman"),
     "librdkafka": ("cc -E - <<<'#include <librdkafka/rdkafka.h>'", "apt-get install librdkafka-dev"),
     "rapidjson": ("c++ -E -x c++ - <<<'#include <rapidjson/document.h>'", "apt-get install g++ rapidjson-dev"),
     "docker": ("type dockerd docker docker-compose", "apt-get install docker.io docker-compose"),

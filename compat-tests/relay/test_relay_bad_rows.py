@@ -5,7 +5,8 @@ from harness import expect
 from pytest import mark, raises
 from relayed import COLUMNS, DEAD_LETTERS, PUBLISH, TOPIC, Outbox
 
-pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
+SHOWS = "Bad rows become dead letters, unsafe tables are refused, and init sends existing rows once."
+pytestmark = [mark.stage("relay-remedies", shows=SHOWS), mark.extended, mark.needs("postgresql")]
 BAD = "INSERT INTO outbox (aggregatetype, payload) VALUES ({}, '\"bad\"')"
 BAD_ROWS = {
     "null_topic": (BAD.format("NULL"), "has NULL in the column aggregatetype"),
@@ -54,6 +55,27 @@ def test_a_bad_row_stops_the_relay_and_the_remedy_delivers_its_transaction(case,
     assert relay.lines("set 1 bad row aside")
     outbox.sql(BAD.format("NULL"))
     outbox.last_words(relay, "has NULL")
+
+
+def test_a_flag_that_suits_the_bad_row_delivers_it(case):
+    outbox = Outbox(case).create()
+    earlier = add_around(outbox, BAD.format("'Order Line'"))
+    assert "a --topic that suits this row" in outbox.last_words(outbox.start(), "no valid name")
+    outbox.sent.insert(len(earlier) + 1, '"bad"')
+    outbox.start("--topic", TOPIC)
+    outbox.check_exact()
+
+
+def test_a_refused_dead_letter_stops_the_relay_until_its_topic_takes_it(case):
+    outbox = Outbox(case).create()
+    outbox.cluster.cli("topic", "create", DEAD_LETTERS, "-c", "max.message.bytes=100")
+    add_around(outbox, BAD.format("NULL"))
+    outbox.go_on_as(outbox.last_words(outbox.start(), "has NULL"))
+    assert "Change the topic's settings" in outbox.last_words(outbox.start(), f"the topic {DEAD_LETTERS} refuses")
+    outbox.cluster.cli("topic", "alter-config", DEAD_LETTERS, "--set", "max.message.bytes=10000")
+    outbox.start()
+    outbox.check_exact()
+    assert outbox.values(DEAD_LETTERS) == ['"bad"']
 
 
 def test_many_bad_rows_of_many_transactions_are_set_aside_at_once(outbox):
@@ -185,7 +207,6 @@ def test_a_table_that_is_partitioned_by_time_needs_its_triggers_at_every_check(c
     relay = outbox.start()
     outbox.check_exact()
     outbox.sql("CREATE TABLE later PARTITION OF outbox FOR VALUES FROM ('2028-01-01') TO ('2029-01-01')")
-    # The second is how pg_partman empties a default partition.
     for move in "UPDATE outbox SET \"Created At\" = '2028-02-02'", "DELETE FROM rest RETURNING *":
         with raises(psycopg.errors.RaiseException):
             outbox.sql(move)
@@ -215,4 +236,25 @@ def test_a_running_relay_changes_to_the_partition_for_new_rows(case):
     outbox.go_on_as(message)
     outbox.sql("UPDATE outbox SET was_sent = true")
     outbox.start()
+    outbox.check_exact()
+
+
+@mark.needs("pg_partman")
+def test_pg_partman_adds_partitions_and_cannot_move_the_rows_of_the_default_one(case):
+    outbox = Outbox(case)
+    outbox.sql(f"""CREATE EXTENSION pg_partman;
+        CREATE TABLE outbox ({COLUMNS}, at timestamptz NOT NULL DEFAULT now()) PARTITION BY RANGE (at); {PUBLISH};
+        SELECT create_parent('public.outbox', 'at', 'native', 'daily')""")
+    outbox.run_printed(outbox.refusal("init", "orders"), "katomic_relay_stays")
+    outbox.init()
+    outbox.start()
+    outbox.sql("INSERT INTO outbox (payload, at) VALUES ('7', now() - interval '1 year')")
+    outbox.sent.append("7")
+    with raises(psycopg.errors.RaiseException, match="would send it again"):
+        outbox.sql("SELECT partition_data_time('public.outbox')")
+    partitions = "SELECT count(*) FROM pg_inherits"
+    outbox.check_exact()
+    before = outbox.sql(partitions)
+    outbox.sql("UPDATE part_config SET premake = 9; SELECT run_maintenance()")
+    assert outbox.sql(partitions) > before
     outbox.check_exact()

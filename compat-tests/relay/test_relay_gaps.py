@@ -10,7 +10,8 @@ from postgres import ROLE, Server
 from pytest import mark
 from relayed import COLUMNS, PUBLISH, Outbox
 
-pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
+SHOWS = "The relay stops at each gap, its remedies cost what they say, and its status and metrics show the cause."
+pytestmark = [mark.stage("relay-gaps", shows=SHOWS), mark.extended, mark.needs("postgresql")]
 GAP = "Rows may be missing"
 
 

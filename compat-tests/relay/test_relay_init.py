@@ -20,7 +20,7 @@ LASTING_SLOT = "SELECT count(*) FROM pg_replication_slots WHERE NOT temporary"
 
 
 def standard(test):
-    return mark.stage("relay")(mark.extended(test))
+    return mark.stage("relay-remedies")(mark.extended(test))
 
 
 def with_rows(case, programs=None, columns=COLUMNS, publish=PUBLISH):
@@ -138,6 +138,21 @@ def test_an_init_that_is_killed_while_it_waits_for_a_transaction_can_be_repeated
     outbox.go_on_as(init.output().replace("init orders --existing skip", ""))
     outbox.check_exact()
     assert relay.lines("init orders") and outbox.sql("SELECT count(*) FROM pg_replication_slots") == 1
+
+
+@standard
+def test_an_init_whose_table_changes_while_it_waits_is_repeated(case):
+    outbox = with_rows(case)
+    with outbox.connect() as database:
+        outbox.sent += outbox.insert(database)
+        init = spawn_init(outbox, "--existing", "send")
+        case.wait("the wait", lambda: init.lines("creating the slot"))
+        database.execute("ALTER TABLE outbox ADD COLUMN added int")
+    case.wait("init to end", init.ended)
+    assert "Repeat the command" in init.output() and not outbox.records()
+    outbox.init("--existing", "send")
+    outbox.start()
+    outbox.check_exact()
 
 
 @standard

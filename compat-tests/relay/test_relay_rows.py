@@ -16,8 +16,8 @@ from relayed import COLUMNS, PUBLISH, TOPIC, Outbox
 pytestmark = mark.needs("postgresql")
 STANDARD = mark.stage(
     "relay",
-    shows="With PostgreSQL 15 and 18, katomic relay is exact through kills, failovers and changes of the table, or "
-    "stops at a gap. Its logins and messages work.",
+    shows="With PostgreSQL 15 and 18, katomic relay is exact through changes of the table, and connects where "
+    "psql does.",
 )
 
 

@@ -11,7 +11,8 @@ from postgres import ROLE, Server
 from pytest import mark
 from relayed import COLUMNS, PUBLISH, Outbox, newest_programs
 
-pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
+SHOWS = "The relay waits for synchronous standbys, never acts as one, and follows a promoted one exactly."
+pytestmark = [mark.stage("relay-standbys", shows=SHOWS), mark.extended, mark.needs("postgresql")]
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
 

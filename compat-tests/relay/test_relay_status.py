@@ -3,12 +3,12 @@
 import re
 import time
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from harness import attempt, page
 from pytest import mark, raises
 from relayed import COLUMNS, TOPIC, Outbox
 
-pytestmark = [mark.stage("relay"), mark.extended, mark.needs("postgresql")]
+pytestmark = [mark.stage("relay-gaps"), mark.extended, mark.needs("postgresql")]
 GROUP = "katomic-relay-orders"
 
 
@@ -72,6 +72,28 @@ def test_no_tool_resets_a_position_and_the_refusal_names_the_way_to_send_rows_ag
         refused.stderr.replace("init NAME", "init orders").replace("COLUMN", "number").replace("VALUE", "8")
     )
     outbox.sent += outbox.sent[7:]
+    outbox.start()
+    outbox.check_exact()
+
+
+def test_only_a_position_that_no_newer_relay_has_written_is_replaced(case):
+    outbox = Outbox(case).create()
+    outbox.add()
+
+    def overwrite(metadata):
+        producer = Producer({**outbox.client, "transactional.id": "other"})
+        producer.init_transactions()
+        producer.begin_transaction()
+        with Consumer({**outbox.client, "group.id": GROUP}) as consumer:
+            offset = TopicPartition("katomic-relay", 0, 0, metadata)
+            producer.send_offsets_to_transaction([offset], consumer.consumer_group_metadata())
+        producer.commit_transaction()
+
+    overwrite('{"kept":true,"version":3}')
+    assert "--at" not in outbox.last_words(outbox.start(), "A newer relay has written it")
+    assert "A newer relay" in outbox.refusal("init", "orders", "--at", "slot")
+    overwrite("")
+    outbox.go_on_as(outbox.last_words(outbox.start(), "it was reset"))
     outbox.start()
     outbox.check_exact()
 
