@@ -102,6 +102,16 @@ def test_a_user_who_cannot_see_all_rows_sends_none_and_takes_no_table_for_empty(
 
 
 @standard
+def test_the_manuals_deployment_needs_no_right_to_read_a_new_table(case):
+    outbox = Outbox(case)
+    outbox.sql(f"CREATE TABLE outbox ({COLUMNS}); {PUBLISH}; CREATE ROLE relay LOGIN REPLICATION")
+    outbox.variables["PGUSER"] = "relay"
+    outbox.init("--existing=send")
+    outbox.start()
+    outbox.check_exact()
+
+
+@standard
 def test_a_bad_existing_row_sends_nothing_until_it_is_set_aside(case):
     outbox = with_rows(case)
     outbox.cluster.cli("topic", "create", TOPIC, "-c", "max.message.bytes=2000")

@@ -42,8 +42,9 @@ impl Init<'_> {
     pub(super) fn send_existing(&mut self, table: &Table, anchor: Anchor) -> Result<u64, Failure> {
         let mut caution = Caution::of_relay(self.relay.name);
         // Counting also keeps a rewrite from coming after the check.
-        let total = if self.sends_rows() { self.postgres.count(table)? } else { 0 };
-        if self.flags.existing != Some(super::Existing::Skip) && self.postgres.was_rewritten(table)? {
+        let total = if self.sends_rows() && table.is_readable { self.postgres.count(table)? } else { 0 };
+        let needs_rows = self.sends_rows() || (self.flags.existing.is_none() && self.flags.at.is_none());
+        if needs_rows && self.postgres.was_rewritten(table)? {
             return Err(refusal("the table was rewritten or truncated meanwhile", "Repeat the command."));
         }
         if total == 0 {

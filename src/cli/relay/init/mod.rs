@@ -210,7 +210,7 @@ impl Init<'_> {
         if let Some(column) = order_by.iter().find(|name| !table.columns.iter().any(|it| it.name == **name)) {
             return Err(refusal(format!("the table has no column {column} (for --order-by)"), "Name one that it has."));
         }
-        if !table.is_readable {
+        if !table.is_readable && self.postgres.has_rows(&table)? {
             let remedy =
                 "Grant SELECT on the table and USAGE on its schema. With row security, also give it BYPASSRLS.";
             return Err(refusal(format!("the user cannot read all rows of {}", table.name), remedy));
