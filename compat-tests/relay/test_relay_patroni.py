@@ -184,6 +184,14 @@ def test_with_patronis_defaults_the_relay_warns_and_then_stops_at_the_gap(case, 
     outbox.check_exact()
 
 
+@mark.stage("relay-patroni-short")
+@mark.extended
+def test_the_guide_has_the_settings_of_the_page():
+    guide = (ROOT / "docs/relay.md").read_text()
+    settings = re.findall(r"\w+: \S+", block("Every version") + block("From PostgreSQL 17"))
+    assert len(settings) == 6 and [it for it in settings if f"`{it}`" not in guide] == []
+
+
 def start_standby(outbox):
     """Returns the standby `db-2` of the outbox's server, and gives the relay both."""
     primary = outbox.server

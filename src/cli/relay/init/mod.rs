@@ -292,7 +292,9 @@ impl Init<'_> {
         let sent_rows = self.send_existing(&table, anchor)?;
         self.finish(&mut position, None)?;
         if self.sends_rows() {
-            cost += &format!(" It has also sent {} of the table, whether relayed or not.", counted(sent_rows, "row"));
+            let rows = counted(sent_rows, "row");
+            cost +=
+                &format!(" Beside that, it has sent {rows} of the table. Any that the relay sends too arrive twice.");
         }
         Ok(Done {
             position,

@@ -61,7 +61,7 @@ fn past_failure(postgres: &mut Postgres, mut failing: u64, end: Lsn) -> Result<L
 pub(super) fn cost_of(lsn: Lsn, old: Option<&Position>, history: &History) -> String {
     let relayed = old.map(|old| history.fork(old).map_or(old.anchor, Anchor::at));
     match relayed {
-        None => "It repeats the rows from there on that were relayed before.".to_owned(),
+        None => "It sends the rows from there on, also any that a relay has sent, and no earlier one.".to_owned(),
         Some(relayed) if !relayed.is_beyond(lsn) && lsn.0 - relayed.lsn.0 <= 1 => EXACT.to_owned(),
         Some(Anchor { lsn: last, .. }) if last < lsn => {
             format!("The rows that committed after {last} and before {lsn} are left out, and none is repeated.")
