@@ -9,7 +9,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import expect, say
+from harness import ROOT, expect, say
 from harness.processes import memory_mib
 from pytest import mark
 from relayed import COLUMNS, DEAD_LETTERS, PUBLISH, TOPIC, Outbox
@@ -70,6 +70,15 @@ def test_the_publications_filter_chooses_the_rows_and_a_flag_their_order(case, p
     outbox.sent = outbox.sent[30:][::-1]
     outbox.start()
     outbox.check_exact()
+
+
+@standard
+def test_the_manuals_commands_send_the_existing_rows_and_then_those_of_today_again(case):
+    outbox = with_rows(case, None, f"{COLUMNS}, created_at timestamptz DEFAULT 'tomorrow'")
+    outbox.sql("UPDATE outbox SET created_at = 'yesterday' WHERE payload = '2'")
+    for page in "docs/relay.md", "docs/reference/relay.md":
+        outbox.go_on_as((ROOT / page).read_text(), containing="--order-by")
+    expect("the records", outbox.values(), ["2", "0", "1", "0", "1"])
 
 
 @standard

@@ -96,7 +96,7 @@ impl Stop {
 
     /// Returns the remedy, and the way on with its cost.
     pub fn advice(&self, name: &str) -> String {
-        let (init, dead_letters) = (format!("katomic relay init {name}"), super::kafka::dead_letters_of(name));
+        let (init, dead_letters) = (format!("katomic relay init {name}"), super::dead_letters_of(name));
         let way_on = match self.way_on {
             WayOn::None => return self.remedy.clone(),
             WayOn::Gap => format!(
@@ -135,6 +135,46 @@ impl Stop {
             ),
         };
         format!("{}\n{way_on}", self.remedy)
+    }
+}
+
+/// What the best way past a bad row loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cost {
+    Nothing,
+    /// No dead letter can hold the row.
+    Row,
+    /// PostgreSQL cannot send the rest of the transaction.
+    Transaction,
+}
+
+/// Why a row cannot become a record.
+#[derive(Debug, PartialEq)]
+pub(super) struct Fault {
+    pub cause: String,
+    pub remedy: String,
+    pub cost: Cost,
+}
+
+impl Fault {
+    pub fn unreadable(cause: String, cost: Cost) -> Self {
+        let remedy = "PostgreSQL's log keeps the row as it is, so changing the table does not help.".to_owned();
+        Self { cause, remedy, cost }
+    }
+
+    /// Returns the stop at a row of the transaction that commits at `commit`.
+    pub fn stop(self, commit: Option<Lsn>) -> Stop {
+        let way_on = match self.cost {
+            Cost::Nothing => WayOn::SetAside,
+            Cost::Row => WayOn::Discard,
+            Cost::Transaction => WayOn::Past,
+        };
+        Stop { kind: Cause::BadRow, cause: self.cause, remedy: self.remedy, way_on: commit.map_or(WayOn::None, way_on) }
+    }
+
+    /// Returns the stop if the catalog has shown the fault, before any row.
+    pub fn of_table(self) -> Failure {
+        Failure::stop(Cause::Table, self.cause, self.remedy)
     }
 }
 

@@ -3,20 +3,11 @@
 //! A promotion begins a new *timeline* at the end of the standby's log. That LSN is the *fork*: whatever the old
 //! primary had from there on is lost, and the new one uses those LSNs again.
 
-use serde::{Deserialize, Serialize};
-
 use super::failure::{Stop, WayOn};
-use super::position::{Anchor, Lsn, Position};
+use super::position::{Anchor, Lsn, Position, Timeline};
 
 /// A position has this many timelines. With fewer, the fork of a server that has missed a promotion would be unknown.
 const TIMELINES_KEPT: usize = 4;
-
-/// Two standbys can take the same id, so the first LSN belongs to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Timeline {
-    pub id: u32,
-    pub first: Lsn,
-}
 
 /// A server's timelines, from the first to the present one.
 #[derive(Clone, Debug)]

@@ -24,6 +24,7 @@ use super::failure::{Failure, Stop, WayOn};
 use super::position::{Position, Unreadable};
 use super::postgres::connection::RESPONSE_WITHIN;
 use super::records::Record;
+use super::{dead_letters_of, id_of};
 use crate::cli::client::session::{self, Action, Node, Seeds, Session, first};
 use crate::cli::client::{Client, Sent, refusal, text, topic_name};
 use crate::cli::records::now_ms;
@@ -43,16 +44,6 @@ const RECORD_FRAME_BYTES: usize = 24;
 type Queues<'a> = BTreeMap<(&'a str, i32), VecDeque<&'a Record>>;
 /// The records of each batch of one request.
 type Batches<'a> = BTreeMap<(&'a str, i32), Vec<&'a Record>>;
-
-/// Returns the relay's group and transactional id.
-pub(super) fn id_of(name: &str) -> String {
-    format!("{RELAY_TOPIC}-{name}")
-}
-
-/// Returns the topic for the relay's bad rows.
-pub(super) fn dead_letters_of(name: &str) -> String {
-    format!("{}-dead-letters", id_of(name))
-}
 
 /// Returns how to reach the cluster, with the flags of the command line and the present content of their files.
 pub(super) fn options() -> Result<Arc<Options>, String> {

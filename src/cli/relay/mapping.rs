@@ -3,8 +3,8 @@
 use clap::{Args, FromArgMatches};
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
+use super::failure::{Cost, Fault};
 use super::postgres::pgoutput::{Column, Kind};
-use super::records::{Cost, Fault};
 use crate::config::topic_name;
 
 /// The second part of each entry in Debezium's `table.fields.additional.placement`.

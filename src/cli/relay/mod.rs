@@ -28,6 +28,7 @@ use clap::{Args, Subcommand};
 use super::broker::Broker;
 use super::output::end;
 use super::signals;
+use crate::types::RELAY_TOPIC;
 use crate::types::relay::Cause;
 use failure::Failure;
 use init::InitArgs;
@@ -93,6 +94,16 @@ fn parse_name(name: &str) -> Result<String, String> {
     let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed);
     let expected = || format!("a slot's name has at most {NAME_BYTES_MAX} lower-case letters, digits and underscores");
     is_valid.then(|| name.to_owned()).ok_or_else(expected)
+}
+
+/// Returns the relay's group and transactional id.
+fn id_of(name: &str) -> String {
+    format!("{RELAY_TOPIC}-{name}")
+}
+
+/// Returns the topic for the relay's bad rows.
+fn dead_letters_of(name: &str) -> String {
+    format!("{}-dead-letters", id_of(name))
 }
 
 /// What all commands need to connect.

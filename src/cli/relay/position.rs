@@ -12,7 +12,6 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::history::Timeline;
 use super::publication::Publication;
 use crate::types::relay::{Report, State};
 
@@ -63,6 +62,13 @@ impl Anchor {
     pub fn unix_ms(self) -> Option<i64> {
         Some(self.time?.saturating_add(EPOCH_MICROS) / 1_000)
     }
+}
+
+/// The log from one promotion to the next. Two standbys can take the same id, so the first LSN belongs to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Timeline {
+    pub id: u32,
+    pub first: Lsn,
 }
 
 /// Tells one database from all others. A standby and a restored copy have the same.

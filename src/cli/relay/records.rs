@@ -5,14 +5,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use serde_json::value::RawValue;
 
-use super::failure::{Failure, Stop, WayOn};
+use super::failure::{Cost, Fault};
 use super::mapping::{Header, Mapping};
 use super::position::Lsn;
 use super::postgres::pgoutput::{Column, Kind};
 use crate::cli::output::size;
 use crate::config::topic_name;
 use crate::types::records::writer::{Content, encode_headers};
-use crate::types::relay::Cause;
 use crate::types::settings::BATCH_BYTES_MAX;
 
 /// What a record takes in memory beside its bytes.
@@ -56,46 +55,6 @@ impl Record {
     #[cfg(test)]
     pub fn of_value(value: Vec<u8>) -> Self {
         Self { topic: "t".to_owned(), value: Some(value), ..Self::default() }
-    }
-}
-
-/// What the best way past a bad row loses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Cost {
-    Nothing,
-    /// No dead letter can hold the row.
-    Row,
-    /// PostgreSQL cannot send the rest of the transaction.
-    Transaction,
-}
-
-/// Why a row cannot become a record.
-#[derive(Debug, PartialEq)]
-pub(super) struct Fault {
-    pub cause: String,
-    pub remedy: String,
-    pub cost: Cost,
-}
-
-impl Fault {
-    pub fn unreadable(cause: String, cost: Cost) -> Self {
-        let remedy = "PostgreSQL's log keeps the row as it is, so changing the table does not help.".to_owned();
-        Self { cause, remedy, cost }
-    }
-
-    /// Returns the stop at a row of the transaction that commits at `commit`.
-    pub fn stop(self, commit: Option<Lsn>) -> Stop {
-        let way_on = match self.cost {
-            Cost::Nothing => WayOn::SetAside,
-            Cost::Row => WayOn::Discard,
-            Cost::Transaction => WayOn::Past,
-        };
-        Stop { kind: Cause::BadRow, cause: self.cause, remedy: self.remedy, way_on: commit.map_or(WayOn::None, way_on) }
-    }
-
-    /// Returns the stop if the catalog has shown the fault, before any row.
-    pub fn of_table(self) -> Failure {
-        Failure::stop(Cause::Table, self.cause, self.remedy)
     }
 }
 

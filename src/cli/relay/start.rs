@@ -1,7 +1,7 @@
 //! The checks of a position and its slot, with which `run` begins and `status` finds a gap. They are pure.
 
 use super::failure::{Failure, Stop, WayOn};
-use super::kafka::id_of;
+use super::id_of;
 use super::position::{Lsn, Position};
 use super::postgres::Postgres;
 use super::postgres::log::{Slot, Standbys};

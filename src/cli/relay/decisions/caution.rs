@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 
 use super::Piece;
-use crate::cli::relay::failure::Stop;
-use crate::cli::relay::kafka::dead_letters_of;
+use crate::cli::relay::dead_letters_of;
+use crate::cli::relay::failure::{Cost, Fault, Stop};
 use crate::cli::relay::mapping::Mapping;
 use crate::cli::relay::position::Lsn;
-use crate::cli::relay::records::{Cost, Fault, Record, Row, row_with};
+use crate::cli::relay::records::{Record, Row, row_with};
 
 /// It is below the default of `max.message.bytes`.
 const BATCH_BYTES_MAX: usize = 1_000_000;
@@ -22,7 +22,7 @@ pub(in crate::cli::relay) const LONG_TRANSACTION_TIMEOUT_MS: u64 = 900_000;
 /// What a node has refused.
 #[derive(Clone, Debug)]
 pub(in crate::cli::relay) enum Refused {
-    /// Every record, until somebody creates the topic or grants a right.
+    /// Every record, until the topic exists and the user may write to it.
     ForNow,
     /// Some record of a batch of this size.
     Batch(usize),

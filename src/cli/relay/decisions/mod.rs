@@ -14,10 +14,10 @@
 
 use std::collections::VecDeque;
 
-use super::failure::{Stop, WayOn};
+use super::failure::{Fault, Stop, WayOn};
 use super::history::other_history;
 use super::position::{Anchor, Lsn};
-use super::records::{Fault, Record};
+use super::records::Record;
 pub(super) use caution::{Caution, LONG_TRANSACTION_TIMEOUT_MS, Refusal, Refused};
 
 mod caution;

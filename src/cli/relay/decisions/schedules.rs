@@ -4,8 +4,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::cli::relay::history::{History, Timeline};
-use crate::cli::relay::position::{Database, Position};
+use crate::cli::relay::history::History;
+use crate::cli::relay::position::{Database, Position, Timeline};
 use crate::testing::fuzz;
 
 #[derive(Clone, Debug)]

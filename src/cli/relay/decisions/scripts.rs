@@ -14,10 +14,11 @@
 //! Every other commit succeeds at once.
 
 use super::*;
-use crate::cli::relay::history::{History, Timeline};
+use crate::cli::relay::failure::Cost;
+use crate::cli::relay::history::History;
 use crate::cli::relay::mapping::Mapping;
-use crate::cli::relay::position::{Database, Position};
-use crate::cli::relay::records::{Cost, Row};
+use crate::cli::relay::position::{Database, Position, Timeline};
+use crate::cli::relay::records::Row;
 use crate::testing::golden;
 
 #[derive(Default)]

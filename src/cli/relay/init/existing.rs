@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use super::{Init, refusal};
 use crate::cli::output::{counted, warn};
 use crate::cli::relay::decisions::{Caution, LONG_TRANSACTION_TIMEOUT_MS, Piece};
-use crate::cli::relay::failure::{Failure, Stop};
+use crate::cli::relay::failure::{Cost, Failure, Fault, Stop};
 use crate::cli::relay::position::{Anchor, Lsn};
 use crate::cli::relay::postgres::connection::{Error, texts};
 use crate::cli::relay::postgres::log::Standbys;
 use crate::cli::relay::postgres::snapshot::Table;
-use crate::cli::relay::records::{Cost, Fault, Row};
+use crate::cli::relay::records::Row;
 use crate::types::relay::Cause;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

@@ -13,15 +13,14 @@ use clap::{Args, ValueEnum};
 use serde_json::json;
 
 use super::decisions::Caution;
-use super::failure::{Failure, WayOn};
-use super::kafka::{Kafka, dead_letters_of};
+use super::failure::{Failure, Fault, WayOn};
+use super::kafka::Kafka;
 use super::mapping::Mapping;
 use super::position::{Anchor, Lsn, Position};
 use super::postgres::log::Slot;
 use super::postgres::snapshot::Table;
 use super::postgres::{Postgres, hosts};
-use super::records::Fault;
-use super::{Relay, start, status};
+use super::{Relay, dead_letters_of, start, status};
 use crate::cli::output::{Output, counted, warn};
 use crate::types::relay::{Cause, State};
 

@@ -73,7 +73,7 @@ impl Postgres {
 
     /// Tries to take the relay's advisory lock for this session. `init` holds it alone, and all others share it.
     pub fn lock(&mut self, is_alone: bool) -> Result<bool, Error> {
-        let (shared, id) = (if is_alone { "" } else { "_shared" }, crate::cli::relay::kafka::id_of(&self.name));
+        let (shared, id) = (if is_alone { "" } else { "_shared" }, crate::cli::relay::id_of(&self.name));
         let key = format!("hashtextextended({}, 0)", escape_literal(&id));
         is_true(&self.queries.query(&format!("SELECT pg_try_advisory_lock{shared}({key})"))?, 0)
     }
@@ -110,7 +110,7 @@ impl Postgres {
             return Ok(None);
         }
         let rows = self.queries.rows(Some(RESPONSE_WITHIN))?;
-        // A wait that somebody cancels ends in success, with only a warning.
+        // A cancelled wait ends in success, with only a warning.
         if self.queries.has_warned {
             return Err(Error::Other("the wait for the synchronous standbys was cancelled".to_owned()));
         }
