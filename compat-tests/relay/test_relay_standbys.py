@@ -143,6 +143,20 @@ def test_the_relay_follows_a_promoted_host_while_the_first_stays_up(case, read_o
     outbox.check_exact()
 
 
+def test_the_relay_follows_its_only_address_to_a_promoted_server(case):
+    outbox, case.patience = Outbox(case).create(), 120
+    outbox.add()
+    copy, address = copy_of(outbox), case.home / ".s.PGSQL.5432"
+    address.symlink_to(outbox.server.data / f".s.PGSQL.{outbox.server.port}")
+    outbox.variables |= {"PGHOST": str(case.home), "PGPORT": "5432"}
+    outbox.start()
+    case.wait("the records", lambda: outbox.values() == outbox.sent)
+    promote(outbox, copy)
+    address.unlink()
+    address.symlink_to(copy.data / f".s.PGSQL.{copy.port}")
+    outbox.check_exact()
+
+
 def test_a_user_whose_sessions_are_read_only_is_served_by_the_only_primary(case):
     outbox = Outbox(case)
     outbox.sql("CREATE ROLE relay LOGIN REPLICATION; ALTER ROLE relay SET default_transaction_read_only = on")

@@ -1,6 +1,7 @@
 //! A thread that keeps asking the listed hosts what they are, so that a dead one delays no row.
 //!
 //! A former primary may stay up after another host was promoted. The relay would then stay with it, and see no rows.
+//! That holds for a single host too, because its name or its proxy may lead to the new primary.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use super::postgres::{Postgres, hosts};
 use crate::cli::output::warn;
 use crate::types::relay::Cause;
 
-const ASK_EVERY: Duration = Duration::from_secs(10);
+/// For several hosts, and for one. Each question is a login, which PostgreSQL may log.
+const ASK_EVERY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30));
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// When the last survey began, and the identity of the primary that it chose.
@@ -34,14 +36,13 @@ impl Watch {
             }
             *chosen.lock() = Some((began, survey.primary.facts.identity));
         };
-        if relay.settings.host_count() > 1 {
-            std::thread::spawn(move || {
-                loop {
-                    ask();
-                    std::thread::sleep(ASK_EVERY);
-                }
-            });
-        }
+        let pause = if relay.settings.host_count() > 1 { ASK_EVERY.0 } else { ASK_EVERY.1 };
+        std::thread::spawn(move || {
+            loop {
+                ask();
+                std::thread::sleep(pause);
+            }
+        });
         watch
     }
 

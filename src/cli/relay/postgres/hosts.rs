@@ -60,7 +60,7 @@ fn ask(settings: &Settings, target: &Target, name: &str, has_rivals: bool) -> Re
     let timeline = if has_rivals { "left(pg_walfile_name(pg_current_wal_lsn()), 8)" } else { "''" };
     // Older versions lack some columns of a slot.
     let rows = queries.query(&format!(
-        "SET search_path = pg_catalog;
+        "SET search_path = pg_catalog; SET statement_timeout = 0;
         SELECT {IDENTITY}, current_setting('server_version_num'), current_setting('wal_level'), oid,
             pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
             CASE WHEN NOT pg_is_in_recovery() THEN {timeline} END,
