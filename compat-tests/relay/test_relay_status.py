@@ -1,10 +1,13 @@
 """What `katomic relay status` and the nodes tell of a relay, and how the nodes keep its position."""
 
+import json
 import re
+import struct
 import time
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from harness import attempt, page
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+from harness import HTTP, attempt, page, request
+from harness.wire import one_partition, string, to_node
 from pytest import mark, raises
 from relayed import COLUMNS, TOPIC, Outbox
 
@@ -58,12 +61,18 @@ def test_status_and_a_metric_show_the_state_the_cause_and_the_slots_bytes(case):
 
 
 def test_no_tool_resets_a_position_and_the_refusal_names_the_way_to_send_rows_again(case):
-    outbox = Outbox(case).create(f"{COLUMNS}, number serial")
+    outbox = Outbox(case, nodes=3, settings=[HTTP]).create(f"{COLUMNS}, number serial")
     outbox.add(9)
     relay = outbox.start()
     outbox.check_exact()
     outbox.end(relay)
-    with Consumer({**outbox.client, "group.id": GROUP}) as consumer, raises(KafkaException):
+    outbox.cluster.transfer(outbox.cluster.follower())
+    write = json.dumps({"offsets": [{"group": GROUP, "topic": "katomic-relay", "partition": 0, "offset": 0}]})
+    status, answer = request(outbox.cluster.follower().http, "POST /v1/atomic", write, kind="application/json")
+    assert status == 409 and "kept offset" in answer
+    deletion = attempt(case.binary, "topic", "delete", "katomic-relay", "-b", outbox.cluster.bootstrap)
+    assert "kept offsets" in deletion.stderr
+    with Consumer({**outbox.client, "group.id": GROUP}) as consumer, raises(KafkaException, match="POLICY"):
         consumer.commit(offsets=[TopicPartition("katomic-relay", 0, 0)], asynchronous=False)
     reset = "group", "reset", GROUP, "--all-topics", "--to", "@-1h", "--execute", "-b", outbox.cluster.bootstrap
     refused = attempt(case.binary, *reset)
@@ -81,13 +90,13 @@ def test_only_a_position_that_no_newer_relay_has_written_is_replaced(case):
     outbox.add()
 
     def overwrite(metadata):
-        producer = Producer({**outbox.client, "transactional.id": "other"})
-        producer.init_transactions()
-        producer.begin_transaction()
-        with Consumer({**outbox.client, "group.id": GROUP}) as consumer:
-            offset = TopicPartition("katomic-relay", 0, 0, metadata)
-            producer.send_offsets_to_transaction([offset], consumer.consumer_group_metadata())
-        producer.commit_transaction()
+        """Sends InitProducerId, AddOffsetsToTxn, TxnOffsetCommit and EndTxn. librdkafka would append a zero byte."""
+        with to_node(outbox.cluster.nodes[0], tls=False) as node:
+            id_, group = string("other"), string(GROUP)
+            producer = node.request(22, 1, id_ + struct.pack(">i", 60_000))[6:]
+            offset = one_partition("katomic-relay") + struct.pack(">q", 0) + string(metadata)
+            for key, body in (25, producer + group), (28, group + producer + offset), (26, producer + b"\1"):
+                assert node.request(key, 1, id_ + body).endswith(b"\0\0")
 
     overwrite('{"kept":true,"version":3}')
     assert "--at" not in outbox.last_words(outbox.start(), "A newer relay has written it")

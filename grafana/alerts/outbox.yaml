@@ -6,7 +6,8 @@ groups:
       - alert: KatomicRelayBehind
         # A relay's offset is the time of its last relayed transaction. Markers keep it current while the table is idle.
         expr: >-
-          time() - max by (job, redpanda_group) (redpanda_kafka_consumer_group_committed_offset{redpanda_topic="katomic-relay"}) > 120
+          time() - max by (job, redpanda_group) (
+            redpanda_kafka_consumer_group_committed_offset{redpanda_topic="katomic-relay",redpanda_group=~"katomic-relay-.+"}) > 120
         for: 3m
         labels:
           severity: critical

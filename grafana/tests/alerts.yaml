@@ -764,10 +764,12 @@ tests:
   - name: a relay that has stood for five minutes alerts, but not one that keeps up, nor another group
     interval: 1m
     input_series:
-      - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="r",redpanda_topic="katomic-relay"}'
+      - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="katomic-relay-r",redpanda_topic="katomic-relay"}'
         values: '0+60x20 1200x9 1860+60x10'
       - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="g",redpanda_topic="orders"}'
         values: '0+1x41'
+      - series: 'redpanda_kafka_consumer_group_committed_offset{job="katomic",redpanda_group="all-topics",redpanda_topic="katomic-relay"}'
+        values: '0x41'
     promql_expr_test:
       - {expr: *jobs, eval_time: 24m, exp_samples: []}
       - expr: *jobs

@@ -126,12 +126,14 @@ def relay(bootstrap: str, over: threading.Event) -> None:
     """Stands in for `katomic relay`, whose offset is the time of its last transaction."""
     admin = AdminClient({"bootstrap.servers": bootstrap})
     admin.create_topics([NewTopic("katomic-relay", 1, -1)])["katomic-relay"].result(30)
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "katomic-relay-orders"})
+    # librdkafka would append a zero byte to the metadata.
+    proxy = HTTPConnection(os.environ["HTTP_PORTS"].split()[1], timeout=60)
     while not over.wait(1):
         now = int(time.time())
         position = json.dumps({"report": {"state": "running", "retained_bytes": 65536, "at": now}})
-        consumer.commit(offsets=[TopicPartition("katomic-relay", 0, now, metadata=position)], asynchronous=False)
-    consumer.close()
+        offset = {"group": "katomic-relay-orders", "topic": "katomic-relay", "partition": 0, "offset": now, "metadata": position}
+        proxy.request("POST", "/v1/atomic", json.dumps({"offsets": [offset]}), {"Content-Type": "application/json"})
+        proxy.getresponse().read()
 
 
 def main():
