@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from confluent_kafka import OFFSET_END, Consumer, TopicPartition
 from debezium import Connect
 from harness import Node, say
+from harness.measuring import paired
 from harness.processes import memory_mib
 from pytest import mark
 from relayed import COLUMNS, TOPIC, Outbox
@@ -24,6 +25,7 @@ TUNED |= {"producer.override.linger.ms": 0, "producer.override.batch.size": 2621
 # The task reads its offset back after each commit. Now and then, that waits for the end of an idle Fetch.
 TUNED |= {"consumer.override.fetch.max.wait.ms": 5}
 JVM = "-Xmx2g", "-Xms1g", "-XX:TieredStopAtLevel=4"
+FIGURES = "p50, ms", "p99, ms", "backlog, rows/s", "memory, MiB"
 RATE, ROW_BYTES = 200, 1024
 # A connector that has just started is slow with its first rows.
 START_SECONDS = 4
@@ -118,7 +120,7 @@ def turn_of_relay(outbox, size):
 
 def show(figures):
     """Prints the medians of two series of turns, and of their ratios."""
-    for at, name in enumerate(["p50, ms", "p99, ms", "backlog, rows/s", "memory, MiB"]):
+    for at, name in enumerate(FIGURES):
         ours, theirs = ([it[at] for it in rounds] for rounds in figures.values())
         ratios = sorted(one / other for one, other in zip(ours, theirs, strict=True))
         medians = " | ".join(f"{statistics.median(it):,.1f}" for it in (ours, theirs))
@@ -158,7 +160,7 @@ def test_speed_beside_debezium(case, size):
     assert all(memory < 50 for *_, memory in figures["relay"])
 
 
-@mark.stage("bench-relay-standby", rounds=(5, 1), seconds=(10, 3), rows=(300_000, 50_000))
+@mark.stage("bench-relay-standby", rounds=(5, 1), seconds=(5, 3), rows=(150_000, 50_000))
 @mark.full
 @mark.alone
 @mark.profile("release")
@@ -167,9 +169,14 @@ def test_speed_with_a_synchronous_standby(case, size):
     outbox, case.patience = Outbox(case, nodes=3, settings=[f"num.partitions={PARTITIONS}"]).create(TABLE), 300
     outbox.cluster.cli("topic", "create", TOPIC)
     outbox.add_standby()
-    figures = {"standby": [], "": []}
-    for _, names in itertools.product(range(size.rounds), figures):
+
+    def turn(names):
+        outbox.sql("TRUNCATE outbox")
         outbox.set("synchronous_standby_names", names)
-        figures[names].append(turn_of_relay(outbox, size))
+        return dict(zip(FIGURES, turn_of_relay(outbox, size), strict=True))
+
+    sides = {"synchronous": lambda: turn("standby"), "asynchronous": lambda: turn("")}
+    rounds = paired("the standby", size.rounds, sides)
+    figures = {side: [tuple(it[side].values()) for it in rounds] for side in sides}
     show(figures)
-    assert all(memory < 50 for *_, memory in figures["standby"])
+    assert all(memory < 50 for *_, memory in figures["synchronous"])
