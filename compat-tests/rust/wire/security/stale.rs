@@ -37,7 +37,15 @@ fn the_handshake_of_a_client_that_would_give_up_waits_until_the_node_is_current(
     let logs_in = |mut client: Client| plain(&mut client, "ann", PASSWORD).map(|it| it.error_code);
     until("the first node knows the user", || logs_in(cluster.connect()) == Some(0));
     cluster.nodes[1..].iter().for_each(|node| node.signal(Signal::STOP));
-    until("its users count as stale", || logs_in(cluster.connect().introduced("other")).is_none());
+    // A closed login alone does not show it: before that, the node closes all connections to send its clients away.
+    let stale_closes = || {
+        let page = ports::http(&cluster, 0, "GET /metrics", None, "").1;
+        crate::harness::http::series(&page, r#"katomic_connections_closed_total{reason="catching_up"}"#)
+    };
+    let before = stale_closes();
+    until("its users count as stale", || {
+        logs_in(cluster.connect().introduced("other")).is_none() && stale_closes() > before
+    });
     let handshake = m::SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
     assert!(cluster.connect().ask(&handshake, 1).is_none(), "KafkaJS takes a later close for a wrong password");
 
