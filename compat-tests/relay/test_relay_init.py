@@ -294,5 +294,5 @@ def test_init_is_killed_at_each_step_beside_writers(case, programs):
 @mark.alone
 def test_a_million_rows_are_sent_once_in_little_memory_and_with_progress(case, programs, size):
     output, peak = check_killed_init(case, programs, size.rows)
-    say(f"{output.splitlines()[-4:]}, with at most {peak:.0f} MiB")
+    say(f"{re.findall(r'sent .* rows in .*', output)[-1:]}, with at most {peak:.0f} MiB")
     assert 0 < peak < 50 and re.search(r"sent \d+ of \d+ rows", output)
