@@ -120,9 +120,9 @@ impl Stop {
                  topics keep the rows that the database has lost."
             ),
             WayOn::SetAside(commit) => format!(
-                "To go on as it is, run `{init} --set-aside {commit}`, and start the relay again. It then delivers that transaction, \
-                 with its bad rows in the topic {dead_letters}. That loses and repeats no row. With `now` for the \
-                 LSN, it does so for all transactions up to now."
+                "To go on as it is, run `{init} --set-aside {commit}`, and start the relay again. It then delivers \
+                 that transaction, with its bad rows in the topic {dead_letters}. That loses and repeats no row. With \
+                 `now` for the LSN, it does so for all transactions up to now."
             ),
             WayOn::Discard(commit) => format!(
                 "Run `{init} --set-aside {commit}`, and start the relay again. That loses the rows of this size in \

@@ -24,7 +24,7 @@ pub(super) fn report(state: State, why: Option<(Cause, &str)>, retained_bytes: O
     Report { state, cause: why.map(|it| it.0), note, retained_bytes, at: now_ms() / 1_000 }
 }
 
-/// Returns the slot once nobody uses it, or when that would have happened.
+/// Waits until PostgreSQL has released the slot, for at most [`RELEASE_WITHIN`], and returns it.
 pub(super) fn released_slot(postgres: &mut Postgres) -> Result<Option<Slot>, Failure> {
     let began = Instant::now();
     loop {
