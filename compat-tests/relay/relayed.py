@@ -183,6 +183,9 @@ class Outbox:
         self.case.wait("the last row", lambda: self.sent[-1] in self.values()[-1:])
         expect("the records", self.values(), self.sent)
 
+    def counted_dead_letters(self) -> float:
+        return self.cluster.leader().metric("katomic_relay_dead_letters_total{.*}")
+
     def slot(self) -> str:
         return str(self.sql("SELECT confirmed_flush_lsn FROM pg_replication_slots WHERE slot_name = 'orders'"))
 

@@ -87,7 +87,7 @@ def test_many_bad_rows_of_many_transactions_are_set_aside_at_once(outbox):
     outbox.init("--set-aside", "now")
     outbox.start()
     outbox.check_exact()
-    assert len(outbox.records(DEAD_LETTERS)) == 3 * 2 * 700
+    assert len(outbox.records(DEAD_LETTERS)) == 3 * 2 * 700 == outbox.counted_dead_letters()
 
 
 @mark.parametrize("remedy", ["settings", "set_aside"])
@@ -120,6 +120,7 @@ def test_a_row_that_no_topic_can_hold_costs_only_itself(case, megabytes):
     outbox.start()
     outbox.check_exact()
     (letter,) = outbox.records(DEAD_LETTERS)
+    assert outbox.counted_dead_letters() == 1
     assert f"has {megabytes}.0 MiB" in dict(letter.headers())["katomic.cause"].decode()
 
 

@@ -198,6 +198,31 @@ def test_a_publication_that_was_absent_costs_only_the_rows_of_that_time(outbox):
     outbox.check_exact()
 
 
+def test_the_rows_between_two_absences_of_the_publication_arrive(outbox):
+    for _ in range(2):
+        outbox.add(1)
+        outbox.sql("DROP PUBLICATION orders")
+        for _ in range(3):
+            outbox.sql("INSERT INTO outbox (payload) SELECT '0' FROM generate_series(1, 100)")
+        outbox.sql(PUBLISH)
+    outbox.go_on_as(outbox.last_words(outbox.start(), GAP))
+    for _ in range(2 if int(outbox.sql("SHOW server_version_num")) < 180_000 else 0):
+        assert "had no publication, and are" in outbox.go_on_as(outbox.last_words(outbox.start(), "does not exist"))
+    outbox.start()
+    outbox.check_exact()
+
+
+def test_a_long_absence_of_the_publication_is_passed_in_bounded_time(outbox):
+    outbox.sql("DROP PUBLICATION orders")
+    outbox.sql("DO 'BEGIN FOR i IN 1..5000 LOOP INSERT INTO outbox DEFAULT VALUES; COMMIT; END LOOP; END'")
+    outbox.sql(PUBLISH)
+    outbox.add()
+    output = outbox.go_on_as(outbox.last_words(outbox.start(), GAP))
+    assert ("lie among many" in output) == (int(outbox.sql("SHOW server_version_num")) < 180_000), output
+    outbox.start()
+    outbox.check_exact()
+
+
 @mark.parametrize("is_confirmed", [False, True], ids=["within_the_slot", "before_the_slot"])
 def test_katomic_returns_to_older_data(case, is_confirmed):
     outbox = Outbox(case).create()

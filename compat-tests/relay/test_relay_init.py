@@ -133,7 +133,7 @@ def test_a_bad_existing_row_sends_nothing_until_it_is_set_aside(case):
     outbox.init("--existing", "send", *flags.split())
     outbox.start()
     outbox.check_exact()
-    assert len(outbox.records(DEAD_LETTERS)) == 2
+    assert len(outbox.records(DEAD_LETTERS)) == 2 == outbox.counted_dead_letters()
 
 
 @standard

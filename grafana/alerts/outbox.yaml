@@ -27,6 +27,19 @@ groups:
           description: >-
             It does not go on by itself. Its rows do not reach their topics, and PostgreSQL keeps its log for them.
             `katomic relay status NAME` gives the cause in words, and docs/relay.md has the steps for each.
+      - alert: KatomicRelayRowsSetAside
+        # Only the leader has the series, and a new leader goes on with the same count.
+        expr: >-
+          max by (job, relay) (katomic_relay_dead_letters_total)
+          - min by (job, relay) (min_over_time(katomic_relay_dead_letters_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The relay {{ $labels.relay }} of {{ $labels.job }} set {{ $value }} bad rows aside in the last hour"
+          description: >-
+            An operator has let it pass them with `init --set-aside`, so they are not in their topics. The topic
+            katomic-relay-{{ $labels.relay }}-dead-letters has each with its cause, and only the cause for a row above 98 MiB.
+            Correct the rows, and insert them again.
       - alert: KatomicDedupeKeysForgottenEarly
         # Every node counts the same keys. The middle one: a node that replays its log after a restart counts old ones again.
         expr: quantile by (job) (0.5, increase(katomic_dedupe_forgotten_early_total[10m])) > 0

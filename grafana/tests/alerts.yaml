@@ -776,6 +776,17 @@ tests:
         eval_time: 27m
         exp_samples: [{labels: '{alertname="KatomicRelayBehind",job="katomic"}', value: 1}]
       - {expr: *jobs, eval_time: 33m, exp_samples: []}
+  - name: rows that a relay sets aside alert for an hour, and a new leader's old count does not
+    interval: 1m
+    input_series:
+      - {series: 'katomic_relay_dead_letters_total{job="katomic",instance="a",relay="r"}', values: '3x9 stale'}
+      - {series: 'katomic_relay_dead_letters_total{job="katomic",instance="b",relay="r"}', values: '_x10 3x9 5x70'}
+    promql_expr_test:
+      - {expr: *jobs, eval_time: 19m, exp_samples: []}
+      - expr: *jobs
+        eval_time: 70m
+        exp_samples: [{labels: '{alertname="KatomicRelayRowsSetAside",job="katomic"}', value: 1}]
+      - {expr: *jobs, eval_time: 85m, exp_samples: []}
   - name: a stopped relay alerts at once and through a leader change, but not one that waits or has no report
     interval: 1m
     input_series:

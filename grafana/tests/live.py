@@ -94,6 +94,7 @@ METRICS = {
     "katomic_group_rebalances_total": ("group",),
     "katomic_relay_state": ("relay", "state"),
     "katomic_relay_retained_bytes": ("relay",),
+    "katomic_relay_dead_letters_total": ("relay",),
     "katomic_api_errors_total": ("api", "error"),
     "katomic_fetch_holds_total": ("result",),
     "katomic_fetch_sent_bytes_total": (),

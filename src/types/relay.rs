@@ -115,6 +115,12 @@ impl Condition {
     }
 }
 
+/// Returns how many dead letters the relay with this position has written.
+pub(crate) fn dead_letters_in(metadata: &str) -> u64 {
+    let position: serde_json::Value = serde_json::from_str(metadata).unwrap_or_default();
+    position["dead_letters"].as_u64().unwrap_or(0)
+}
+
 fn report_in(metadata: &str) -> Option<Report> {
     let mut position: serde_json::Value = serde_json::from_str(metadata).ok()?;
     let report = position.get_mut("report")?;

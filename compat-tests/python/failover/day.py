@@ -34,7 +34,8 @@ NOT_TODAY = {"KatomicDedupeKeysForgottenEarly", "KatomicOutboxCommitsLate", "Kat
              "KatomicDeadLettersWait", "KatomicQueueMemoryHigh", "KatomicQueueRecordsDropped", "KatomicQueueRecordsLost", "KatomicQueueStuck",
              "KatomicStateBudgetHigh", "KatomicTransactionalIdsRefused", "KatomicTransactionsLost", "KatomicFollowerStale",
              "KatomicClientsCannotReachFollowers", "KatomicNetworkFullOnAllNodes", "KatomicNetworkFullOnLeader",
-             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling", "KatomicRelayBehind", "KatomicRelayStopped"}
+             "KatomicClusterOverloaded", "KatomicLeaderNearCeiling", "KatomicRelayBehind", "KatomicRelayStopped",
+             "KatomicRelayRowsSetAside"}
 
 began = time.monotonic()
 

@@ -7,7 +7,7 @@ use crate::admin::group_lag::{Lags, lag, relay_of};
 use crate::admin::live_groups::ranked;
 use crate::leader::GroupCounts;
 use crate::state::Machine;
-use crate::types::relay::Condition;
+use crate::types::relay::{Condition, dead_letters_in};
 use crate::types::trees::CollectTree;
 
 /// The limit on series by group, topic and partition. Further groups have only their totals.
@@ -121,16 +121,19 @@ pub(super) fn relays_page(reported: &Reported<'_>, now_ms: i64) -> String {
         "katomic_relay_retained_bytes",
         "Log that PostgreSQL keeps for a relay's slot; absent unless the relay has reported it in the last 60 s",
     );
+    let mut dead_letters =
+        Family::counter("katomic_relay_dead_letters_total", "Bad rows that a relay has set aside as dead letters");
     let machine = &reported.machine;
     for (name, position) in machine.group_offsets().iter().filter_map(|(group, _)| relay_of(machine, group)) {
         let found = Condition::of(&position.metadata, Some(position.committed_ms), now_ms);
         let (relay, cause) = (format!("relay=\"{}\"", escaped(name)), found.cause.unwrap_or_default());
         states.add(&format!("{relay},state=\"{}\",cause=\"{cause}\"", found.state), 1.0);
+        dead_letters.add(&relay, dead_letters_in(&position.metadata) as f64);
         if let Some(bytes) = found.retained_bytes {
             retained.add(&relay, bytes as f64);
         }
     }
-    family::page(&[states, retained])
+    family::page(&[states, retained, dead_letters])
 }
 
 #[cfg(test)]

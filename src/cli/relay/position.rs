@@ -97,6 +97,9 @@ pub(super) struct Position {
     /// The bad rows of the transactions that commit up to here become dead letters.
     #[serde(default)]
     pub set_aside: Lsn,
+    /// How many dead letters the relay has written. The nodes export it.
+    #[serde(default)]
+    pub dead_letters: u64,
     #[serde(default)]
     pub report: Report,
 }
@@ -110,8 +113,9 @@ pub(super) enum Unreadable {
 
 impl Position {
     pub fn new(database: Database, publication: Publication, anchor: Anchor) -> Self {
-        let (last_row, timelines, set_aside, report) = Default::default();
-        Self { kept: true, version: VERSION, database, publication, anchor, last_row, timelines, set_aside, report }
+        let (kept, version) = (true, VERSION);
+        let (last_row, timelines, set_aside, dead_letters, report) = Default::default();
+        Self { kept, version, database, publication, anchor, last_row, timelines, set_aside, dead_letters, report }
     }
 
     pub fn is_begun(&self) -> bool {
@@ -143,7 +147,7 @@ mod tests {
     use super::*;
     use crate::types::relay::KEPT;
 
-    const STORED: &str = r#"{"kept":true,"version":2,"database":{"system":7456789012345678901,"oid":5},"publication":{"entry":16390,"table":16384,"schema":"public","name":"outbox","xmin":731,"is_plain":true,"later_names":[["public","events"]],"accepted_at":4318771020,"former":[[16000,true]]},"anchor":{"lsn":4318771016,"time":852076800000000},"last_row":{"lsn":4318770000,"time":852076700000000},"timelines":[{"id":1,"first":0},{"id":2,"first":4000}],"set_aside":4318771018,"report":{"state":"stopped","cause":"bad_row","note":"why","retained_bytes":7,"at":1798761601}}"#;
+    const STORED: &str = r#"{"kept":true,"version":2,"database":{"system":7456789012345678901,"oid":5},"publication":{"entry":16390,"table":16384,"schema":"public","name":"outbox","xmin":731,"is_plain":true,"later_names":[["public","events"]],"accepted_at":4318771020,"former":[[16000,true]]},"anchor":{"lsn":4318771016,"time":852076800000000},"last_row":{"lsn":4318770000,"time":852076700000000},"timelines":[{"id":1,"first":0},{"id":2,"first":4000}],"set_aside":4318771018,"dead_letters":3,"report":{"state":"stopped","cause":"bad_row","note":"why","retained_bytes":7,"at":1798761601}}"#;
 
     #[test]
     fn a_stored_position_is_read_and_written_unchanged() {

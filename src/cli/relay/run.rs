@@ -273,6 +273,8 @@ impl Runner<'_> {
         let mut position = attempt.position.clone();
         (position.anchor, position.last_row) = (piece.anchor, piece.last_row.or(position.last_row));
         position.timelines = attempt.postgres.history.leading_to(piece.anchor.lsn);
+        let earlier = attempt.open.as_ref().map_or(0, |open| open.dead_letters);
+        position.dead_letters += (earlier + self.caution.dead_letters_in(piece)) as u64;
         position.report = status::report(State::Running, None, attempt.retained_bytes);
         self.send(attempt, piece, Some(&position))?;
         let (publication, standbys) = attempt.postgres.publication(Some(&position.publication))?;

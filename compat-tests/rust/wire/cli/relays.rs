@@ -24,7 +24,7 @@ fn with_position(metadata: &str) -> Option<Broker> {
 
 fn stopped() -> String {
     let report = r#""state":"stopped","cause":"bad_row","note":"private","retained_bytes":123"#;
-    format!(r#"{{"kept":true,"report":{{{report},"at":{}}}}}"#, now_ms() / 1_000)
+    format!(r#"{{"kept":true,"dead_letters":4,"report":{{{report},"at":{}}}}}"#, now_ms() / 1_000)
 }
 
 #[test]
@@ -65,6 +65,7 @@ fn metrics_the_page_and_group_describe_show_a_relays_state_without_its_note() {
     let Some(broker) = with_position(&stopped()) else { return };
     assert_eq!(broker.metric(r#"katomic_relay_state{relay="orders",state="stopped",cause="bad_row"}"#), Some(1.0));
     assert_eq!(broker.metric(r#"katomic_relay_retained_bytes{relay="orders"}"#), Some(123.0));
+    assert_eq!(broker.metric(r#"katomic_relay_dead_letters_total{relay="orders"}"#), Some(4.0));
     assert!(!broker.page("/metrics").unwrap().1.contains("private"));
     let shown = broker.json(&format!("/v1/overview/group?name={GROUP}"));
     assert_eq!(shown["relay"], json!({ "state": "stopped", "cause": "bad_row" }));

@@ -6,7 +6,7 @@ use super::{Init, refusal};
 use crate::cli::output::{counted, warn};
 use crate::cli::relay::decisions::{Caution, LONG_TRANSACTION_TIMEOUT_MS, Piece};
 use crate::cli::relay::failure::{Cost, Failure, Fault, Stop};
-use crate::cli::relay::position::{Anchor, Lsn};
+use crate::cli::relay::position::{Lsn, Position};
 use crate::cli::relay::postgres::connection::{Error, texts};
 use crate::cli::relay::postgres::log::Standbys;
 use crate::cli::relay::postgres::snapshot::Table;
@@ -38,9 +38,9 @@ fn bad_row(stop: Stop) -> Failure {
 }
 
 impl Init<'_> {
-    /// Leaves a transaction open, and returns how many rows it has.
-    pub(super) fn send_existing(&mut self, table: &Table, anchor: Anchor) -> Result<u64, Failure> {
-        let mut caution = Caution::of_relay(self.relay.name);
+    /// Leaves a transaction open, and returns how many rows it has. Adds its dead letters to the position's.
+    pub(super) fn send_existing(&mut self, table: &Table, position: &mut Position) -> Result<u64, Failure> {
+        let (anchor, mut caution) = (position.anchor, Caution::of_relay(self.relay.name));
         // Counting also keeps a rewrite from coming after the check.
         let total = if self.sends_rows() && table.is_readable { self.postgres.count(table)? } else { 0 };
         let needs_rows = self.sends_rows() || (self.flags.existing.is_none() && self.flags.at.is_none());
@@ -63,6 +63,7 @@ impl Init<'_> {
                 if sending.dead_letters > 0 {
                     warn(&format!("setting {} aside", counted(sending.dead_letters, "bad row")));
                 }
+                position.dead_letters += sending.dead_letters as u64;
                 return Ok(sending.sent);
             }
         }

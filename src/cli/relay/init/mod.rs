@@ -191,7 +191,7 @@ impl Init<'_> {
             (_, Some(Place(Some(lsn))), _) => {
                 return Err(refusal(format!("no slot has {lsn}"), "Give `--at slot`, which creates one."));
             }
-            _ => self.create()?,
+            (stored, ..) => self.create(stored.map_or(0, |old| old.dead_letters))?,
         }))
     }
 
@@ -232,9 +232,10 @@ impl Init<'_> {
     }
 
     /// Creates the slot, and begins at its LSN.
-    fn create(&mut self) -> Result<Done, Failure> {
+    fn create(&mut self, dead_letters: u64) -> Result<Done, Failure> {
         let (name, publication) = (self.relay.name, self.postgres.check(None)?);
         let mut position = Position::new(self.postgres.database, publication, Anchor::at(Lsn(0)));
+        position.dead_letters = dead_letters;
         let table = self.table(&position)?;
         self.demand_choice(&table)?;
         position.report = status::report(State::Begun, self.flags.at.map(|_| (Cause::Gap, "")), None);
@@ -250,7 +251,7 @@ impl Init<'_> {
         // The node may have closed a connection that was idle so long.
         self.kafka = self.relay.kafka(0)?;
         position.anchor = Anchor::at(lsn);
-        let sent_rows = self.send_existing(&table, position.anchor)?;
+        let sent_rows = self.send_existing(&table, &mut position)?;
         position.last_row = (sent_rows > 0).then_some(position.anchor);
         position.timelines = self.postgres.history.leading_to(lsn);
         self.finish(&mut position, Some(&temporary))?;
@@ -285,10 +286,10 @@ impl Init<'_> {
             }
             position.publication = position.publication.replacing(&old.publication, anchor.lsn, log_end);
             position.last_row = old.last_row.map(|row| if row.lsn > anchor.lsn { anchor } else { row });
-            position.set_aside = old.set_aside.min(log_end);
+            (position.set_aside, position.dead_letters) = (old.set_aside.min(log_end), old.dead_letters);
         }
         self.postgres.begin_snapshot()?;
-        let sent_rows = self.send_existing(&table, anchor)?;
+        let sent_rows = self.send_existing(&table, &mut position)?;
         self.finish(&mut position, None)?;
         if self.sends_rows() {
             let rows = counted(sent_rows, "row");

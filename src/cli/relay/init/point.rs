@@ -2,36 +2,40 @@
 //!
 //! That is the anchor if the log has it, else the fork, else the last relayed row, else the slot's LSN.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::cli::output::warn;
 use crate::cli::relay::failure::Failure;
 use crate::cli::relay::history::History;
 use crate::cli::relay::position::{Anchor, Lsn, Position};
 use crate::cli::relay::postgres::Postgres;
-use crate::cli::relay::postgres::connection::UNDEFINED_OBJECT;
+use crate::cli::relay::postgres::connection::{Error, UNDEFINED_OBJECT};
 use crate::cli::relay::postgres::pgoutput::{self, Message, Parser};
 use crate::cli::relay::status::released_slot;
 
 const STATUS_EVERY: Duration = Duration::from_secs(1);
+/// How long the search passes transactions without a publication one by one. Each costs about ten streams.
+const ONE_BY_ONE_FOR: Duration = Duration::from_secs(30);
 const EXACT: &str = "It skips no row that the slot has, and repeats none.";
 
 /// What the stream has from an LSN on.
 struct Seen {
     first: Option<Anchor>,
-    /// Before its first row, it reaches a time without the publication, which PostgreSQL before 18 cannot decode.
-    fails: bool,
+    /// Names a change before its first row that had no publication. PostgreSQL before 18 cannot decode such a change.
+    failure: Option<String>,
 }
 
 /// Reads the stream from `lsn` to its first row, or to `end`.
 fn look(postgres: &mut Postgres, lsn: Lsn, end: Lsn) -> Result<Seen, Failure> {
     postgres.start_stream(lsn)?;
-    let (mut parser, mut seen) = (Parser::default(), Seen { first: None, fails: false });
+    let (mut parser, mut seen) = (Parser::default(), Seen { first: None, failure: None });
     loop {
         let bytes = match postgres.stream.next_in_stream(STATUS_EVERY) {
             Ok(bytes) => bytes,
             Err(error) if error.is_about_row() => break,
-            Err(error) if error.state() == UNDEFINED_OBJECT => break seen.fails = true,
+            Err(Error::Server { state, context, .. }) if state == UNDEFINED_OBJECT => {
+                break seen.failure = Some(context);
+            }
             Err(error) => return Err(error.into()),
         };
         match bytes.as_ref().map(|bytes| parser.parse(bytes)) {
@@ -46,15 +50,27 @@ fn look(postgres: &mut Postgres, lsn: Lsn, end: Lsn) -> Result<Seen, Failure> {
     released_slot(postgres).map(|_| seen)
 }
 
-/// Returns the first LSN after `failing` from which the stream does not fail. The steps grow, and then halve.
-fn past_failure(postgres: &mut Postgres, mut failing: u64, end: Lsn) -> Result<Lsn, Failure> {
-    let (mut good, mut step) = (end.0, 1 << 12);
-    while good - failing > 1 {
-        let tried = failing + step.min((good - failing) / 2);
-        *(if look(postgres, Lsn(tried), end)?.fails { &mut failing } else { &mut good }) = tried;
-        step = step.saturating_mul(2);
+/// Returns an LSN from which the stream does not fail, and whether it is surely the first after `failing`.
+///
+/// Good rows can lie between two failures, so the search first finds the commit of each failing transaction. On a busy
+/// server that would take hours. After a while it therefore takes all failures for one, and may pass such rows.
+fn past_failures(postgres: &mut Postgres, mut failing: u64, end: Lsn) -> Result<(Lsn, bool), Failure> {
+    let (began, mut is_first) = (Instant::now(), true);
+    while failing < end.0
+        && let Some(failure) = look(postgres, Lsn(failing), end)?.failure
+    {
+        is_first = began.elapsed() < ONE_BY_ONE_FOR;
+        // The steps grow, and then halve.
+        let (mut past, mut step) = (end.0, 1 << 8);
+        while past - failing > 1 {
+            let tried = failing + step.min((past - failing) / 2);
+            let is_same = look(postgres, Lsn(tried), end)?.failure.is_some_and(|it| it == failure || !is_first);
+            *(if is_same { &mut failing } else { &mut past }) = tried;
+            step = step.saturating_mul(2);
+        }
+        failing = past;
     }
-    Ok(Lsn(good))
+    Ok((Lsn(failing), is_first))
 }
 
 /// Returns what going on at `lsn` loses or repeats.
@@ -90,9 +106,10 @@ pub(super) fn latest_safe(
     }
     let (anchor, cost) = found.unwrap_or_else(|| (Anchor::at(slot), cost_of(slot, old, &postgres.history)));
     let next = Lsn(anchor.lsn.0 + u64::from(anchor.time.is_some()));
-    if next >= end || !look(postgres, next, end)?.fails {
+    let (lsn, is_first) = past_failures(postgres, next.0, end)?;
+    if lsn == next {
         return Ok((anchor, cost));
     }
-    let lsn = past_failure(postgres, next.0, end)?;
-    Ok((Anchor::at(lsn), format!("The rows that committed from {next} to there had no publication, and are left out.")))
+    let why = if is_first { "had no publication, and" } else { "lie among many that had no publication, and all" };
+    Ok((Anchor::at(lsn), format!("The rows that committed from {next} to there {why} are left out.")))
 }

@@ -37,9 +37,9 @@ pub(super) type Row = Vec<String>;
 /// Why a connection cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub(in crate::cli::relay) enum Error {
-    /// The server's error, with its SQLSTATE.
+    /// The server's error, with its SQLSTATE. In a stream, the context names the change at which it occurred.
     #[error("{message} ({state})")]
-    Server { state: String, message: String },
+    Server { state: String, message: String, context: String },
     /// TLS or the login has failed in a way that no retry changes.
     #[error("{0}")]
     Login(String),
@@ -62,7 +62,7 @@ impl Error {
             Some(escape::line(&String::from_utf8_lossy(value)))
         };
         let message = Vec::from_iter(b"MDH".iter().copied().filter_map(field)).join("; ");
-        Self::Server { state: field(b'C').unwrap_or_default(), message }
+        Self::Server { state: field(b'C').unwrap_or_default(), message, context: field(b'W').unwrap_or_default() }
     }
 
     /// Returns whether a row cannot be read. Class 22 has the texts that are not valid in UTF-8.

@@ -69,7 +69,9 @@ fn both(first: Error, way: &str, second: Error) -> Error {
     let is_passing = is_final(&second) && !is_final(&first);
     let joined = |second: &dyn std::fmt::Display| format!("{first}; then {way} TLS: {second}");
     match second {
-        Error::Server { state, message } if !is_passing => Error::Server { state, message: joined(&message) },
+        Error::Server { state, message, context } if !is_passing => {
+            Error::Server { state, message: joined(&message), context }
+        }
         Error::Login(why) if !is_passing => Error::Login(joined(&why)),
         second => Error::Other(joined(&second)),
     }

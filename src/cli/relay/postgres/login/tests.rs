@@ -58,7 +58,11 @@ fn a_silent_server_is_a_passing_failure() {
 
 #[test]
 fn two_tries_are_final_only_if_both_are() {
-    let server = |state: &str| Error::Server { state: state.to_owned(), message: format!("error {state}") };
+    let server = |state: &str| Error::Server {
+        state: state.to_owned(),
+        message: format!("error {state}"),
+        context: String::new(),
+    };
     let state = |first, second| both(server(first), "without", server(second)).state().to_owned();
     assert_eq!([state("28P01", "28000"), state("53300", "28000"), state("28000", "53300")], ["28000", "", "53300"]);
 }
