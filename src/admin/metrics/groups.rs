@@ -192,7 +192,8 @@ mod tests {
         let (of, mut machine) = (TopicPartition { topic: TopicId([1; 16]), partition: 0 }, Machine::default());
         let new = NewTopic { id: of.topic, name: "katomic-relay".into(), partitions: 1, configs: Vec::new() };
         machine.apply(LogIndex(1), Term(1), &Entry { now_ms: 0, command: Command::CreateTopics(vec![new]) });
-        let stopped = r#"{"report":{"state":"stopped","cause":"gap","note":"private","retained_bytes":9,"at":0}}"#;
+        let stopped = r#"{"dead_letters":4,
+            "report":{"state":"stopped","cause":"gap","note":"private","retained_bytes":9,"at":0}}"#;
         let commits = [("katomic-relay-a", stopped), ("katomic-relay-old", "{}"), ("other", ""), ("reader", "")];
         for ((group, metadata), index) in commits.into_iter().zip(2..) {
             let write = OffsetWrite { of, offset: Offset(0), leader_epoch: -1, metadata: metadata.into() };
@@ -207,8 +208,10 @@ mod tests {
             r#"katomic_relay_state{relay="a",state="stopped",cause="gap"} 1"#,
             r#"katomic_relay_state{relay="old",state="unknown",cause=""} 1"#,
             r#"katomic_relay_retained_bytes{relay="a"} 9"#,
+            r#"katomic_relay_dead_letters_total{relay="a"} 4"#,
+            r#"katomic_relay_dead_letters_total{relay="old"} 0"#,
         ];
         assert_eq!(series(1_000), expected);
-        assert_eq!(series(61_000), expected[..2]);
+        assert_eq!(series(61_000), [&expected[..2], &expected[3..]].concat());
     }
 }
