@@ -190,7 +190,7 @@ impl DataDir {
     }
 
     /// Reads the entries after the checkpoint in pieces of bounded size. Ends after an error.
-    fn frames(&self) -> impl Iterator<Item = Result<Vec<StoredFrame>, LogError>> {
+    pub(super) fn frames(&self) -> impl Iterator<Item = Result<Vec<StoredFrame>, LogError>> {
         let (mut at, end) = (next(self.checkpoint.as_ref()), self.last.index() + 1);
         std::iter::from_fn(move || {
             let frames = (at < end).then(|| self.wal.read(LogIndex(at), LogIndex(end), LOG_READ_BYTES_MAX))?;

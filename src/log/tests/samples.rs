@@ -1,5 +1,6 @@
 //! Opens data directories and peer frames that released builds wrote. `samples/README.md` lists them.
 
+mod applied;
 mod level_5;
 
 use bytes::Bytes;

@@ -173,7 +173,11 @@ impl Machine {
     /// # Panics
     /// Never: writing to memory cannot fail, and every type of the state can be encoded.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let format = self.format();
+        self.to_bytes_in(self.format())
+    }
+
+    /// Encodes the state in a format that can hold it.
+    pub(crate) fn to_bytes_in(&self, format: u8) -> Vec<u8> {
         // A buffer that grows is copied, and so takes twice its memory for a moment. Unused space takes none.
         let of_clients = (self.group_offsets.bytes() + self.producers.bytes()) / 2 + 2 * self.transactions.name_bytes();
         let mut head = Vec::with_capacity(BODY_AT + STATE_BYTES + of_clients + self.dedupe.packed_bytes());

@@ -1,6 +1,7 @@
 //! Starts nodes on the data directories that released builds wrote, and restores their backups.
 //! `src/log/tests/samples/README.md` lists the samples.
 
+mod clusters;
 mod level_2;
 mod level_3;
 mod level_4;
@@ -138,8 +139,9 @@ fn commits_the_open_transaction(rig: &Rig) {
 fn has_security(rig: &Rig) {
     let status = ["cluster", "status", "--admin-addr", rig.broker.admin().unwrap(), "--user", "ann", "--password"];
     for (password, is_right) in [("sample-password", true), ("another-password", false)] {
-        let Output { is_ok, out, err, .. } = cli(&[&status[..], &[password]].concat()).run();
-        assert_eq!(is_ok, is_right, "{out}{err}");
+        // The exit code also depends on the other voters.
+        let Output { out, err, .. } = cli(&[&status[..], &[password]].concat()).run();
+        assert_eq!(out.contains("leader"), is_right, "{out}{err}");
     }
     for (kind, parts) in [("acl", &["user:ann", "events", "read", "allow"][..]), ("quota", &["ann", "123456"])] {
         let list = rig.done(&[kind, "list"], "").to_lowercase();

@@ -40,11 +40,16 @@ impl Broker {
         Some(Self::start_with(settings)).filter(|broker| !broker.is_kafka())
     }
 
-    pub fn start_on(mut machine: Machine, node: Node) -> Self {
-        machine.start(&node);
-        let broker = Self { addr: machine.kafka.clone(), started: Some((machine, node)) };
+    pub fn start_on(machine: Machine, node: Node) -> Self {
+        let broker = Self::launch(machine, node);
         broker.wait_until_it_serves();
         broker
+    }
+
+    /// The same, without waiting for it.
+    pub fn launch(mut machine: Machine, node: Node) -> Self {
+        machine.start(&node);
+        Self { addr: machine.kafka.clone(), started: Some((machine, node)) }
     }
 
     pub(super) fn foreign() -> Option<Self> {
