@@ -61,7 +61,7 @@ unsafe fn release_pages(block: *mut u8, size: usize) {
 
 #[cfg(not(feature = "simulation"))]
 fn main() -> std::process::ExitCode {
-    katomic::cli::run()
+    katomic::run()
 }
 
 #[cfg(feature = "simulation")]

@@ -24,7 +24,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The library is compared with an earlier commit.
+          # Some stages build earlier releases.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-java@v4

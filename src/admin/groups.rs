@@ -1,4 +1,4 @@
-//! Reports retention windows: how long a group's unconsumed records will still be kept. `leader::windows` computes
+//! Reports retention windows: how long a group's unconsumed records will still be kept. `retention_window` computes
 //! them.
 //!
 //! `GET /v1/groups/retention` can be filtered with `?group=` and `?topic=`. For each committed offset, it returns the
@@ -20,10 +20,6 @@ use super::{AdminState, Modules};
 use crate::config::limits::RETENTION_WINDOWS_MAX;
 use crate::leader::RetentionLimits;
 use crate::leader::cleanup::retention_window::{Found, Only};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::GroupParams as Asked;
 
 type Reply = (StatusCode, Json<Value>);
 

@@ -21,10 +21,6 @@ use tokio::task::JoinHandle;
 use super::cluster::refused;
 use crate::config::logging;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::LevelParams as Asked;
-
 /// The default lifetime of a level. It expires so that an operator need not remember to reset it.
 const EXPIRES_S: u64 = 600;
 /// The longest lifetime. For a permanent level, use `KATOMIC_LOG` or `log` in the configuration file.

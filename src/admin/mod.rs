@@ -22,7 +22,7 @@
 //! | `/v1/groups/retention` | how long each group's unconsumed records will still be kept; see [`groups`] |
 //! | `/v1/cluster/health_overview`, `/v1/brokers`, `/v1/brokers/{id}`, `/v1/cluster_view` | Redpanda's JSON |
 //!
-//! Begin reading at `serve_secured`, which puts the routes together.
+//! Begin reading at `serve`, which puts the routes together.
 
 mod auth;
 pub mod cluster;
@@ -61,10 +61,6 @@ use crate::read::Reader;
 use crate::state::Machine;
 pub(crate) use auth::AdminSecurity;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::Modules as Rooms;
-
 /// The state that all endpoints share.
 #[derive(Clone)]
 pub struct AdminState {
@@ -88,22 +84,8 @@ pub struct Modules {
     pub reader: Reader,
 }
 
-/// Serves the endpoints until `stop` completes.
-///
-/// # Errors
-/// If the listener breaks.
-pub async fn serve(
-    listener: tokio::net::TcpListener,
-    state: AdminState,
-    stop: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<()> {
-    let exposure = Arc::new(page::access::Exposure { setting: Some(false), ..Default::default() });
-    let sources = page::Sources { schemas: tokio::sync::watch::channel(None).1, records: Router::new(), exposure };
-    serve_secured(listener, state, (AdminSecurity::default(), sources), stop).await
-}
-
 /// Does what [`serve`] does, with TLS and logins as `security` says, and with subjects and records on the page.
-pub(crate) async fn serve_secured(
+pub(crate) async fn serve(
     listener: tokio::net::TcpListener,
     state: AdminState,
     (security, sources): (AdminSecurity, page::Sources),

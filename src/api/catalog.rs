@@ -39,8 +39,7 @@ macro_rules! spec {
 ///
 /// The lowest versions are Redpanda's; see `old_versions`.
 ///
-/// Do not derive the versions from `ApiKey::valid_versions()`. It includes OffsetCommit 10, OffsetFetch 10 and
-/// InitProducerId 6, which the `kafka-protocol` crate cannot decode.
+/// Do not derive the versions from `ApiKey::valid_versions()`. A version is listed only with its behaviour.
 pub(super) static CATALOG: &[Spec] = &[
     spec!(Produce, 0..=13, PRODUCE, Leader),
     spec!(Fetch, 4..=18, FETCH, Leader),

@@ -8,13 +8,11 @@ use kafka_protocol::protocol::Decodable;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::{RecvError, TryRecvError};
 
-pub use super::reply::{Encoded, Malformed, Reply, answered, encode};
+pub use super::reply::{Encoded, Malformed, Reply, answered};
 use super::{Answer, Api, Close, spans};
 use crate::leader::request::{Caller, Request, Response};
 use crate::log::Handling;
 pub use crate::read::{FileRange, ReadPiece};
-use crate::state::Machine;
-use crate::state::topics::Topic;
 use crate::traces::RequestTrace;
 use crate::types::{Refusal, TopicId};
 
@@ -36,7 +34,7 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Decodes the body. Trailing bytes are ignored (see [`Schema::check`](super::schema::Shape::check)).
+    /// Decodes the body. Trailing bytes are ignored (see [`Schema::check`](super::schema::Schema::check)).
     ///
     /// # Errors
     /// If the bytes are not such a request.
@@ -51,12 +49,6 @@ impl Call<'_> {
     /// Call it before reading the state for a request that only the leader may answer.
     pub(crate) fn leadership_refusal(&self) -> Option<Refusal> {
         self.api.cluster.serving().err()
-    }
-
-    // The name of earlier releases.
-    #[doc(hidden)]
-    pub fn elsewhere(&self) -> Option<Refusal> {
-        self.leadership_refusal()
     }
 
     /// Submits a request to the leader, which decides a connection's requests in the order of these calls.
@@ -135,15 +127,7 @@ pub enum TopicRef<'a> {
     Id(TopicId),
 }
 
-impl TopicRef<'_> {
-    /// Returns the topic, if it exists.
-    pub fn resolve<'m>(&self, machine: &'m Machine) -> Option<&'m Arc<Topic>> {
-        match self {
-            TopicRef::Name(name) => machine.topics().named(name),
-            TopicRef::Id(id) => machine.topics().by_public_id(*id),
-        }
-    }
-}
+impl TopicRef<'_> {}
 
 /// Returns the broker's wall clock in milliseconds since the Unix epoch.
 pub fn wall_clock_ms() -> i64 {

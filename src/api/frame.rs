@@ -107,6 +107,7 @@ impl Frame {
     }
 
     /// Returns the request's correlation id.
+    #[cfg(test)]
     pub fn correlation_id(&self) -> i32 {
         self.correlation_id
     }

@@ -70,17 +70,6 @@ pub mod transactions;
 pub mod upstream;
 pub mod view;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    cluster::api_versions as handshake, cluster::log_dirs, cluster::metadata, cluster::quorum, cluster::voters,
-    configs::alter as alter_configs, configs::list as config_resources, forward::proxy,
-    groups::classic as group_membership, groups::consumer as consumer_group, groups::offsets as group_offsets,
-    schema as shape, schema::requests as shapes, spans as traced, topics::create_partitions as partitions,
-    topics::delete_records, topics::describe as describe_topics, topics::list_offsets, topics::reassignments,
-    transactions::describe as inspect,
-};
-
 pub use crate::leader::request::Caller;
 pub use close::Close;
 pub use connection::Api;
@@ -91,7 +80,6 @@ pub use frame::{Called, Fault, Frame};
 pub use reply::whole;
 pub use reply::{Answer, Encoded, Malformed, Reply, encode};
 pub(crate) use rules::subjects::RegistryAccess;
-pub use security::acls;
 pub use settings::ApiSettings;
 pub use table::APIS;
 pub use table::row::ApiRow;

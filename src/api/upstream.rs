@@ -73,13 +73,8 @@ impl Answers {
 }
 
 impl Upstream {
-    /// Starts connecting to the node `to` on behalf of `caller`.
-    pub fn open(to: &Member, caller: &Caller) -> Self {
-        Self::open_over(None, to, caller)
-    }
-
-    /// Starts connecting, over the peer port of `route` if there is one.
-    pub(super) fn open_over(route: Option<&Log>, to: &Member, caller: &Caller) -> Self {
+    /// Starts connecting to the node `to` on behalf of `caller`, over the peer port of `route` if there is one.
+    pub(super) fn open(route: Option<&Log>, to: &Member, caller: &Caller) -> Self {
         let (frames, outgoing) = mpsc::channel(PIPELINE_REQUESTS_MAX);
         let (connected, connecting) = oneshot::channel();
         let (route, to, caller) = (route.cloned(), to.clone(), caller.clone());
@@ -132,12 +127,7 @@ impl Upstream {
 ///
 /// # Errors
 /// If no response arrives in time. `NotConnected` means that the request was not sent.
-pub async fn forward(to: &Member, caller: &Caller, frame: Bytes, correlation_id: i32) -> io::Result<Bytes> {
-    forward_over(None, to, caller, frame, correlation_id).await
-}
-
-/// Does what [`forward`] does, over the peer port of `route` if there is one.
-pub(super) async fn forward_over(
+pub(super) async fn forward(
     route: Option<&Log>,
     to: &Member,
     caller: &Caller,
@@ -146,7 +136,7 @@ pub(super) async fn forward_over(
 ) -> io::Result<Bytes> {
     let exchange = async {
         let _permit = FORWARDS.acquire().await.map_err(io::Error::other)?;
-        let upstream = Upstream::open_over(route, to, caller);
+        let upstream = Upstream::open(route, to, caller);
         upstream.send(frame).ok_or(io::ErrorKind::NotConnected)?;
         upstream.answer(correlation_id).await
     };
@@ -298,7 +288,7 @@ mod tests {
     async fn forwarded_requests_get_their_responses_in_order() {
         let (listener, node) = listen().await;
         let echoing = tokio::spawn(echo(listener, 3));
-        let upstream = Upstream::open(&node, &caller());
+        let upstream = Upstream::open(None, &node, &caller());
         let frames = [7, 1_000_000, 0].map(|bytes| request(bytes, bytes as usize));
         for frame in &frames {
             upstream.send(frame.clone()).unwrap().await.unwrap();
@@ -315,7 +305,7 @@ mod tests {
     async fn a_wrong_correlation_id_closes_the_forwarding_connection() {
         let (listener, node) = listen().await;
         let _echoing = tokio::spawn(echo(listener, 2));
-        let upstream = Upstream::open(&node, &caller());
+        let upstream = Upstream::open(None, &node, &caller());
         upstream.send(request(1, 0)).unwrap();
         upstream.send(request(2, 0)).unwrap();
         assert!(upstream.answer(2).await.is_err());
@@ -326,8 +316,8 @@ mod tests {
     async fn forwarding_to_an_unreachable_node_fails() {
         let (listener, node) = listen().await;
         drop(listener);
-        assert!(forward(&node, &caller(), request(1, 0), 1).await.is_err());
-        let upstream = Upstream::open(&node, &caller());
+        assert!(forward(None, &node, &caller(), request(1, 0), 1).await.is_err());
+        let upstream = Upstream::open(None, &node, &caller());
         let written = upstream.send(request(1, 0)).unwrap();
         assert!(upstream.answer(1).await.is_err());
         assert!(written.await.is_err());

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
+use super::http;
 use super::output::{Output, why_unfit, write_stdout};
-use super::{http, login};
 
 /// Whom to ask.
 #[derive(Debug, Args)]
@@ -14,6 +14,9 @@ pub struct HealthArgs {
     /// The admin address of the node.
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", default_value = "127.0.0.1:9644")]
     pub admin_addr: String,
+    /// Answers as JSON.
+    #[arg(long, global = true)]
+    json: bool,
 }
 
 /// Queries `/v1/status/ready`. Succeeds if the node has caught up and knows a leader, and otherwise prints the reason.
@@ -37,6 +40,6 @@ pub fn run(args: &HealthArgs) -> ExitCode {
     };
     let shown = Output::Document(format!("{message}\n"), json!({ "ready": is_ready, "message": message }));
     // The exit code tells of the node, so a failed write does not change it.
-    let _ = write_stdout(shown.render(login::get().wants_json));
+    let _ = write_stdout(shown.render(args.json));
     if is_ready { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,16 +1,13 @@
 //! The login and TLS flags of the commands that talk to a node. They hold for the whole process.
-//!
-//! `--json` of the commands that use the admin port is added here too: a further field in their public argument types
-//! would break the code that constructs them.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
+use clap::{ArgMatches, Args, FromArgMatches};
 
 use crate::config::security::client::{ClientTls, Credentials, SaslLogin};
 use crate::config::security::{Mechanism, Secret};
-use crate::config::{boolean, file};
+use crate::config::{blanks, boolean, file};
 use crate::tls::client::ClientFiles;
 
 /// The commands that use a Kafka port.
@@ -62,9 +59,6 @@ pub(super) struct Login {
     /// for the admin port.
     #[arg(short = 'X', global = true, value_name = "KEY=VALUE")]
     options: Vec<String>,
-    /// Whether a command of the admin port has `--json`.
-    #[arg(skip)]
-    pub wants_json: bool,
 }
 
 /// Accepts the empty path of a variable that is set to nothing.
@@ -75,6 +69,7 @@ fn parse_path(value: &str) -> Result<PathBuf, std::convert::Infallible> {
 fn read_password(path: &Path) -> Result<String, String> {
     let failed = |why: &dyn std::fmt::Display| format!("the password file {}: {why}", path.display());
     let text = file::read_text(path).map_err(|error| failed(&error))?;
+    blanks::check_utf8(&text).map_err(|why| failed(&why))?;
     let first = text.split(['\r', '\n']).next().filter(|line| !line.is_empty());
     first.map(str::to_owned).ok_or_else(|| failed(&"its first line is empty"))
 }
@@ -92,8 +87,7 @@ pub(super) fn add_flags(mut line: clap::Command) -> clap::Command {
     for name in ADMIN_COMMANDS {
         let own_variable = |command: clap::Command, (flag, variable)| command.mut_arg(flag, |flag| flag.env(variable));
         line = line.mut_subcommand(name, |command| {
-            let json = Arg::new("json").long("json").global(true).action(ArgAction::SetTrue).help("Answers as JSON");
-            ADMIN_VARIABLES.into_iter().fold(Login::augment_args(command.arg(json)), own_variable)
+            ADMIN_VARIABLES.into_iter().fold(Login::augment_args(command), own_variable)
         });
     }
     line
@@ -122,9 +116,7 @@ pub(super) fn parse(matches: &ArgMatches) -> Result<Option<Login>, String> {
     for option in std::mem::take(&mut login.options) {
         login.apply(&option, is_admin)?;
     }
-    if is_admin {
-        login.wants_json = matches.get_flag("json");
-    } else if matches.get_one::<String>("bootstrap").is_some_and(|addresses| asks_for_tls(addresses)) {
+    if !is_admin && matches.get_one::<String>("bootstrap").is_some_and(|addresses| asks_for_tls(addresses)) {
         login.tls.get_or_insert(true);
     }
     // A secret from a file ends in a line break, which a node drops from its first user's password.

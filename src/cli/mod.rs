@@ -3,51 +3,43 @@
 //! Doc comments on clap items are the `--help` texts, and `examples` ends them. Begin reading at [`run`].
 
 mod backup;
-pub mod bench;
+mod bench;
 mod broker;
 mod client;
-pub mod cluster;
+mod cluster;
 mod examples;
-pub mod group;
-pub mod health;
+mod group;
+mod health;
 mod hosts;
-pub mod http;
+mod http;
 mod link;
 mod lists;
 mod login;
-pub mod offline;
+mod offline;
 mod output;
 mod records;
 mod recover;
-pub mod redpanda;
+mod redpanda;
 mod relay;
 mod rpk;
 mod security;
-pub mod serve;
+mod serve;
 mod signals;
-pub mod top;
-pub mod topic;
-pub mod txn;
+mod top;
+mod topic;
+mod txn;
 mod yaml;
 
 use std::path::PathBuf;
 
 use broker::Broker;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser};
 
 /// A Kafka-wire-compatible broker: every write of a cluster is an entry of one Raft log.
 #[derive(Debug, Parser)]
 #[command(name = "katomic", version, about)]
-pub struct Cli {
-    /// What to do.
-    #[command(subcommand)]
-    pub command: Command,
-}
-
-/// The commands.
-#[derive(Debug, Subcommand)]
-#[allow(clippy::large_enum_variant, reason = "a process has one, and its variants are released")]
-pub enum Command {
+#[allow(clippy::large_enum_variant, reason = "a process has one")]
+enum Command {
     /// Runs a node. Without flags: one node for development, data in ./katomic-data, fsync on.
     ///
     /// `katomic start` runs a node too, in place of `redpanda start`: it reads /etc/redpanda/redpanda.yaml, and only
@@ -78,16 +70,11 @@ pub enum Command {
         shell: clap_complete::Shell,
     },
     /// Prints the manual page (troff): `katomic man | man -l -`.
-    Man,
-}
-
-// The whole command line. `Command` is public and exhaustive, so further commands are added here.
-/// A Kafka-wire-compatible broker: every write of a cluster is an entry of one Raft log.
-#[derive(Debug, Parser)]
-#[command(name = "katomic", version, about)]
-enum CommandLine {
-    #[command(flatten)]
-    Public(Command),
+    Man {
+        /// Writes a page for every command into this directory instead.
+        #[arg(long)]
+        dir: Option<PathBuf>,
+    },
     #[command(flatten)]
     Backup(backup::BackupCommand),
     #[command(flatten)]
@@ -111,11 +98,7 @@ enum CommandLine {
 }
 
 fn command_line() -> clap::Command {
-    // The released `Command::Man` cannot gain a field.
-    let dir = clap::arg!(--dir <DIR> "Writes a page for every command into this directory instead");
-    let dir = dir.value_parser(clap::value_parser!(PathBuf));
-    let line = CommandLine::command().long_version(crate::server::VERSION.as_str());
-    login::add_flags(line.mut_subcommand("man", |man| man.arg(dir))).mut_subcommands(examples::add)
+    login::add_flags(Command::command().long_version(crate::server::VERSION.as_str())).mut_subcommands(examples::add)
 }
 
 /// Returns the main manual page, or writes all pages into `dir`.
@@ -137,17 +120,7 @@ pub fn run() -> std::process::ExitCode {
     if let Err(error) = login::install(&matches) {
         return output::end(Err(error), false);
     }
-    let command = match CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
-        CommandLine::Security(command) => return security::run(&command),
-        CommandLine::Public(command) => command,
-        CommandLine::Backup(command) => return backup::run(&command),
-        CommandLine::Recover(command) => return recover::run(&command),
-        CommandLine::Config(command) => return serve::check::run(&command, &matches, is_start, &line.ignored),
-        CommandLine::Link(args) => return link::run(&args),
-        CommandLine::Relay(args) => return relay::run(&args),
-        CommandLine::Rpk { words } => return rpk::run(words),
-    };
-    match command {
+    match Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Command::Serve(args) => serve::run(&args.as_typed(&matches, is_start), &line.ignored),
         Command::Cluster(args) => cluster::run(&args),
         Command::Health(args) => health::run(&args),
@@ -163,6 +136,13 @@ pub fn run() -> std::process::ExitCode {
             clap_complete::generate(shell, &mut command_line(), "katomic", &mut out);
             output::end(Ok(output::Output::Text(String::from_utf8_lossy(&out).into_owned())), false)
         }
-        Command::Man => output::end(manual(matches.subcommand().and_then(|(_, man)| man.get_one("dir"))), false),
+        Command::Man { dir } => output::end(manual(dir.as_ref()), false),
+        Command::Backup(command) => backup::run(&command),
+        Command::Recover(command) => recover::run(&command),
+        Command::Security(command) => security::run(&command),
+        Command::Link(args) => link::run(&args),
+        Command::Relay(args) => relay::run(&args),
+        Command::Config(command) => serve::check::run(&command, &matches, is_start, &line.ignored),
+        Command::Rpk { words } => rpk::run(words),
     }
 }

@@ -8,8 +8,8 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::cluster::table;
+use super::http;
 use super::output::{counted, write_stdout};
-use super::{http, login};
 use crate::config::escape;
 
 /// Clears a terminal and goes to its first line.
@@ -21,6 +21,9 @@ pub struct TopArgs {
     /// The admin address of the node. The leader has the most statistics.
     #[arg(long, env = "KATOMIC_ADMIN_ADDR", default_value = "127.0.0.1:9644")]
     admin_addr: String,
+    /// Answers as JSON.
+    #[arg(long, global = true)]
+    json: bool,
     /// Seconds between updates.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..=3600))]
     every: u64,
@@ -119,7 +122,7 @@ pub fn run(args: &TopArgs) -> ExitCode {
                 (text, json!({ "cluster": overview, "activity": figures }))
             }
         };
-        let (clear, shown) = if login::get().wants_json { ("", format!("{value}\n")) } else { (CLEAR, text) };
+        let (clear, shown) = if args.json { ("", format!("{value}\n")) } else { (CLEAR, text) };
         if write_stdout(format!("{clear}{}", escape::lines(&shown))).is_err() {
             return ExitCode::SUCCESS;
         }

@@ -116,6 +116,7 @@ pub fn run(args: &TopicArgs) -> ExitCode {
     let (at, as_json) = (args.broker.bootstrap.as_str(), args.broker.json);
     let result = match &args.command {
         TopicCommand::List { internal } => Client::connect(at)
+            .map_err(String::from)
             .and_then(|mut client| list(&mut client, *internal))
             .map(|rows| Output::Rows(&["topic", "partitions", "replicas", "id"], rows)),
         TopicCommand::Create { names, partitions, replicas, config, if_not_exists } => {

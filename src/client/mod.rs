@@ -1,11 +1,10 @@
 //! A small Kafka client with one blocking connection, for the command line and the link.
 //!
-//! Begin reading at `Client::connect_with`, and then `Client::ask`.
+//! Begin reading at `Client::connect_with`, and then `Client::request`.
 
 mod error;
 mod responses;
 mod secure;
-mod share;
 #[cfg(test)]
 mod tests;
 
@@ -126,7 +125,7 @@ impl Client {
 
     /// Returns whether the broker has the transaction protocol of KIP-890.
     pub(crate) fn has_second_transaction_protocol(&mut self) -> Result<bool, Error> {
-        let features = self.ask(&hello(self.options.name), 3)?.finalized_features;
+        let features = self.request(&hello(self.options.name), 3)?.finalized_features;
         Ok(features.iter().any(|it| &*it.name == "transaction.version" && it.max_version_level >= 2))
     }
 
@@ -157,7 +156,7 @@ impl Client {
         };
         let (address, served) = (address.to_owned(), [(ApiKey::ApiVersions as i16, (0, 3))].into());
         let mut client = Self { options, stream, renew_at: None, address, served, next: 0, answered: 0 };
-        let response = client.ask(&request, version)?;
+        let response = client.request(&request, version)?;
         if response.error_code == ResponseError::LeaderNotAvailable.code() {
             return Err(Error::new(ErrorKind::NoLeader, NO_LEADER.to_owned()));
         }
@@ -178,21 +177,21 @@ impl Client {
     /// Fetches the metadata of all topics for `None`, or else of the listed ones.
     ///
     /// # Errors
-    /// As [`Client::ask`].
-    pub(crate) fn ask_metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, Error> {
+    /// As [`Client::request`].
+    pub(crate) fn metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, Error> {
         let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
         let topics = topics.map(|topics| topics.into_iter().map(named).collect());
         let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        self.ask(&request, 12)
+        self.request(&request, 12)
     }
 
     /// Sends a request in the highest version up to `newest` that the broker supports, and waits for the response.
     ///
     /// # Errors
     /// If the broker does not support the API, closes the connection, or sends a malformed response.
-    pub(crate) fn ask<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, Error> {
-        let sent = self.send_request(request, newest)?;
-        self.receive_response::<R>(sent)
+    pub(crate) fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, Error> {
+        let sent = self.send(request, newest)?;
+        self.receive::<R>(sent)
     }
 
     /// Returns whether the login is due to be renewed, which happens once all responses have been read.
@@ -200,26 +199,25 @@ impl Client {
         self.renew_at.is_some_and(|at| Instant::now() >= at)
     }
 
-    /// Sends a request like [`Client::ask`], but does not wait. Responses must be received in the same order.
+    /// Sends a request like [`Client::request`], but does not wait. Responses must be received in the same order.
     ///
     /// # Errors
     /// If the broker does not support the API, or has closed the connection.
-    pub(crate) fn send_request<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, Error> {
+    pub(crate) fn send<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, Error> {
         if self.is_login_ending() && self.answered == self.next {
             // The broker closes an idle connection when its login ends, so the old one may be gone.
             *self = Self::open(&self.address, &self.options)?;
         }
-        self.send_edited(request, newest, |_, _| {})
+        self.send_here(request, newest)
     }
 
-    /// Sends a request on the present connection. For a version that `kafka-protocol` does not know, `edit` gets the
-    /// frame in the latest one that it knows, and the position of the body.
-    fn send_edited<R: Request>(
-        &mut self,
-        request: &R,
-        newest: i16,
-        edit: impl FnOnce(&mut BytesMut, usize),
-    ) -> Result<Sent, Error> {
+    /// Does what [`Client::request`] does, but never replaces the connection, which would end a share session.
+    pub(crate) fn request_in_session<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, Error> {
+        let sent = self.send_here(request, newest)?;
+        self.receive::<R>(sent)
+    }
+
+    fn send_here<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, Error> {
         let name = api_name(R::KEY);
         let (least, most) = *self.served.get(&R::KEY).ok_or(format!("{} does not serve {name}", self.address))?;
         let version = newest.min(most);
@@ -230,7 +228,7 @@ impl Client {
             let message = format!("{} serves {name} only up to version {most}, which is too old", self.address);
             return Err(Error::new(ErrorKind::TooOld, message));
         }
-        let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name), edit);
+        let frame = frame(request, version, (self.next.wrapping_add(1), self.options.name));
         let frame = frame.map_err(|error| format!("{name}: {error}"))?;
         self.next = self.next.wrapping_add(1);
         let written = self.stream.write_all(&frame).and_then(|()| self.stream.flush());
@@ -242,7 +240,7 @@ impl Client {
     ///
     /// # Errors
     /// If the broker closes the connection, or sends a malformed response.
-    pub(crate) fn receive_response<R: Request>(&mut self, sent: Sent) -> Result<R::Response, Error> {
+    pub(crate) fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response, Error> {
         let mut body = self.receive_body::<R>(sent)?;
         R::Response::decode(&mut body, sent.version).map_err(|error| unreadable(R::KEY, error))
     }
@@ -344,7 +342,6 @@ fn frame<R: Request>(
     request: &R,
     version: i16,
     (id, name): (i32, &'static str),
-    edit: impl FnOnce(&mut BytesMut, usize),
 ) -> Result<BytesMut, Box<dyn std::error::Error>> {
     let header = RequestHeader::default()
         .with_request_api_key(R::KEY)
@@ -353,12 +350,8 @@ fn frame<R: Request>(
         .with_client_id(Some(StrBytes::from_static_str(name)));
     let mut frame = BytesMut::from(&[0; 4][..]);
     encode_request_header_into_buffer(&mut frame, &header)?;
-    let (body_at, known) = (frame.len(), version.min(R::VERSIONS.max));
-    frame.reserve(request.compute_size(known)?);
-    request.encode(&mut frame, known)?;
-    if known < version {
-        edit(&mut frame, body_at);
-    }
+    frame.reserve(request.compute_size(version)?);
+    request.encode(&mut frame, version)?;
     let length = u32::try_from(frame.len() - 4)?;
     frame[..4].copy_from_slice(&length.to_be_bytes());
     Ok(frame)

@@ -156,15 +156,4 @@ mod tests {
         agrees::<m::DescribeTransactionsResponse>(ApiKey::DescribeTransactions);
         agrees::<m::DescribeShareGroupOffsetsResponse>(ApiKey::DescribeShareGroupOffsets);
     }
-
-    #[test]
-    fn the_share_lag_is_read_from_the_version_that_has_it() {
-        for (version, lag) in [(0, None), (1, Some(1))] {
-            let mut body = BytesMut::new();
-            sample(SHARE_OFFSETS, (version, true), &mut body);
-            let read = |bytes| crate::client::share::lags(bytes, version);
-            assert_eq!(read(&body[..]), Some((1, vec![("\u{1}".to_owned(), 1, 1, lag)])));
-            assert_eq!(read(&body[..body.len() / 2]), None);
-        }
-    }
 }

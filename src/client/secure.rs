@@ -39,7 +39,7 @@ impl Client {
             return Ok(0);
         };
         let (user, password) = (user.as_str(), password.0);
-        let offered = self.ask(&SaslHandshakeRequest::default().with_mechanism(text(mechanism.name())), 1)?;
+        let offered = self.request(&SaslHandshakeRequest::default().with_mechanism(text(mechanism.name())), 1)?;
         let names: Vec<&str> = offered.mechanisms.iter().map(|name| name.as_str()).collect();
         let hint = if names.is_empty() { "no SASL".to_owned() } else { names.join(", ") };
         check(offered.error_code, Some(&format!("this listener has {hint}")))
@@ -62,7 +62,7 @@ impl Client {
     }
 
     fn authenticate(&mut self, token: String) -> Result<(Bytes, i64), Error> {
-        let response = self.ask(&SaslAuthenticateRequest::default().with_auth_bytes(token.into()), 2)?;
+        let response = self.request(&SaslAuthenticateRequest::default().with_auth_bytes(token.into()), 2)?;
         check(response.error_code, response.error_message.as_deref()).map_err(|why| Error::refused("login", why))?;
         Ok((response.auth_bytes, response.session_lifetime_ms))
     }

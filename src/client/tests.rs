@@ -87,7 +87,7 @@ fn a_closed_connection_may_be_retried() {
 #[test]
 fn a_broker_whose_responses_cannot_be_checked_is_too_old() {
     let address = broker(vec![greeting(ApiKey::Metadata, 3)]);
-    let error = Client::connect_with(&address, &options(None)).unwrap().ask_metadata(None).unwrap_err();
+    let error = Client::connect_with(&address, &options(None)).unwrap().metadata(None).unwrap_err();
     let message = format!("{address} serves Metadata only up to version 3, which is too old");
     assert_eq!(error, Error::new(ErrorKind::TooOld, message));
 }

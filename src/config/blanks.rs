@@ -2,7 +2,8 @@
 //!
 //! The file's own parser is the judge. It reads the text as it is, and as it looks. If the results differ, one of those
 //! characters is to blame, and a bisection finds the first. So any of them may stand in a comment, and an unusual space
-//! may stand inside a value. No message quotes the text, which may hold secrets.
+//! may stand inside a value. Bytes that are not UTF-8 count as invisible. No message quotes the text, which may hold
+//! secrets.
 
 use serde_json::Value;
 
@@ -11,7 +12,7 @@ fn look(character: char) -> Option<&'static str> {
     match character {
         ' ' | '\t' | '\n' | '\r' => None,
         '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{200b}'..='\u{200f}' | '\u{feff}' => Some(""),
-        '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' => Some(""),
+        '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | char::REPLACEMENT_CHARACTER => Some(""),
         '\u{115f}' | '\u{1160}' | '\u{2800}' | '\u{3164}' | '\u{ffa0}' => Some(" "),
         _ => character.is_whitespace().then_some(" "),
     }
@@ -54,6 +55,7 @@ fn with_plain_spaces(value: Value) -> Value {
 /// Names a character and its line, and says what to do.
 pub(crate) fn complaint(line: usize, character: char) -> String {
     let (name, remedy) = match character {
+        char::REPLACEMENT_CHARACTER => return format!("line {line} is not UTF-8; convert the file with iconv"),
         '\t' => ("a tab", "replace it with spaces"),
         '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", "replace it with an ordinary space"),
         _ if look(character) == Some("") => ("an invisible character", "delete it"),
@@ -89,6 +91,12 @@ pub(crate) fn check(text: &str, parse: impl Fn(&str) -> Result<Value, String>) -
     first.map_or(Ok(()), |(at, character)| Err(complaint(text[..*at].split('\n').count(), *character)))
 }
 
+/// Checks a text without comments, such as a password, for bytes that are not UTF-8.
+pub(crate) fn check_utf8(text: &str) -> Result<(), String> {
+    let invalid = char::REPLACEMENT_CHARACTER;
+    text.lines().position(|line| line.contains(invalid)).map_or(Ok(()), |at| Err(complaint(at + 1, invalid)))
+}
+
 /// Checks JSON.
 pub(crate) fn check_json(text: &str) -> Result<(), String> {
     check(text, |text| serde_json::from_str(text).map_err(|error| error.line().to_string()))
@@ -103,7 +111,12 @@ pub(crate) fn check_words(text: &str) -> Result<(), String> {
 pub(crate) fn check_schema(text: &str) -> Result<(), String> {
     let ignored = regex::Regex::new(r#"//.*|/\*(?s:.*?)\*/|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'"#);
     let ignored = ignored.expect("the pattern is valid");
-    check(text, |text| Ok(ignored.replace_all(text, " ").split_ascii_whitespace().collect()))
+    // A string that is not UTF-8 would be stored with other characters.
+    let blank = |found: &regex::Captures<'_>| match found[0].starts_with('/') || check_utf8(&found[0]).is_ok() {
+        true => " ",
+        false => " \u{fffd} ",
+    };
+    check(text, |text| Ok(ignored.replace_all(text, blank).split_ascii_whitespace().collect()))
 }
 
 /// Inserts each kind of character at every place of a text, or puts it for a space. `read` must give what it gives for
@@ -147,5 +160,9 @@ mod tests {
         assert_eq!(check_schema(schema), Ok(()));
         let error = check_schema(&schema.replace("b = ", "b =\u{a0}")).unwrap_err();
         assert_eq!(error, "line 3 has a no-break space (U+00A0); replace it with an ordinary space");
+        assert_eq!(check_schema(&schema.replace("it's", "\u{fffd}")), Ok(()));
+        assert!(
+            check_schema(&schema.replace("c = \"", "c = \"\u{fffd}")).unwrap_err().starts_with("line 3 is not UTF-8")
+        );
     }
 }

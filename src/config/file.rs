@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Deserializer};
 
-use super::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
+use super::settings::table::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use super::{Choices, ConfigError, SettingValue, blanks, kafka_file};
 use crate::types::settings::names;
 
@@ -25,6 +25,7 @@ const SETTING_KEYS: [(&str, &str); 4] = [
 ];
 
 /// Returns the text of a file as editors save it: in UTF-8, with or without a byte order mark, or in UTF-16 with one.
+/// Invalid bytes become U+FFFD, which [`blanks`] refuses outside comments.
 ///
 /// # Errors
 /// If it cannot be read, or is larger than 1 MiB.
@@ -33,17 +34,7 @@ pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
     if std::fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)? as u64 == FILE_BYTES_MAX {
         return Err(std::io::Error::other("larger than 1 MiB"));
     }
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    Ok(match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // What is not UTF-8 is taken as Latin-1, the encoding of Java's properties.
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
-            std::str::from_utf8(rest).map_or_else(|_| rest.iter().copied().map(char::from).collect(), str::to_owned)
-        }
-    })
+    Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
 }
 
 /// Returns whether a file's name ends in one of these extensions, in any letter case.
@@ -103,6 +94,7 @@ impl Choices {
     ///
     /// # Errors
     /// If it cannot be read, is not TOML, or has an unknown key.
+    #[cfg(test)]
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         let mut problems = Vec::new();
         let choices = Self::read(path, &mut problems)?;
@@ -172,12 +164,18 @@ mod tests {
     }
 
     #[test]
-    fn a_config_file_may_be_utf8_utf16_or_latin1() {
+    fn a_config_file_is_utf8_or_utf16_apart_from_its_comments() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let utf16: Vec<u8> = "\u{feff}rack = 'é'\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for bytes in ["\u{feff}rack = 'é'\r\n".as_bytes(), b"rack = '\xe9'", &utf16] {
+        for bytes in ["\u{feff}rack = 'é'\r\n".as_bytes(), b"# \xe9\nrack = '\xc3\xa9'", &utf16] {
             std::fs::write(file.path(), bytes).unwrap();
             assert_eq!(Choices::from_file(file.path()).unwrap().rack.as_deref(), Some("é"));
+        }
+        for (end, bytes) in [(".toml", &b"#\nrack = 'a\xe9'"[..]), (".properties", b"#\nbroker.r\xe4ck=a")] {
+            let file = tempfile::NamedTempFile::with_suffix(end).unwrap();
+            std::fs::write(&file, bytes).unwrap();
+            let error = Choices::from_file(file.path()).unwrap_err().to_string();
+            assert!(error.contains(end) && error.contains("line 2 is not UTF-8") && error.contains("iconv"), "{error}");
         }
     }
 

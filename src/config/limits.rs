@@ -49,9 +49,6 @@ pub const GROUP_NEW_MEMBER_JOIN_MS: u64 = 5 * 60_000;
 /// Metadata that an entry may have on top of [`ENTRY_BYTES_MAX`] of records. A larger proposal is discarded unsent.
 pub const ENTRY_METADATA_BYTES_MAX: usize = 1 << 20;
 
-/// Unused. It remains for programs that refer to it.
-pub const ENTRY_REPACKED_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
-
 /// Returns the size above which a proposal is discarded unsent, given the size limit of a batch.
 ///
 /// It allows half as much again, because deduplication may recompress batches less tightly than the client did. The
@@ -124,9 +121,6 @@ pub const STAGES_MAX: usize = if cfg!(test) { 64 } else { 100_000 };
 
 /// Size of the handover list of open transactions. A longer list is not written, so all ids are treated as lost.
 pub const HAND_OVER_BYTES_MAX: usize = ENTRY_METADATA_BYTES_MAX / 2;
-
-/// Unused. It remains for programs that refer to it.
-pub const QUEUED_WHILE_DRAINING_MAX: usize = if cfg!(test) { 10 } else { 65_536 };
 
 /// Partitions, groups and offsets of one transaction. A larger one could never commit, so it is marked abort-only.
 pub const STAGE_PARTITIONS_MAX: usize = if cfg!(test) { 40 } else { 50_000 };
@@ -219,24 +213,6 @@ pub const TRANSACTIONAL_ID_BYTES_MAX: usize = if cfg!(test) { 64 << 10 } else { 
 /// The default of `katomic.producer.state.bytes.max`. Near it, the sequences that were idle longest expire early.
 pub(crate) const PRODUCER_BYTES_DEFAULT: usize = if cfg!(test) { 250_000 } else { 256 << 20 };
 
-/// Unused. It remains for programs that refer to it.
-pub const PRODUCER_IDS_MAX: usize = if cfg!(test) { 200 } else { 1_000_000 };
-
-/// Unused. It remains for programs that refer to it.
-pub const PRODUCER_PARTITIONS_MAX: usize = if cfg!(test) { 1_000 } else { 4_000_000 };
-
-/// Unused. It remains for programs that refer to it.
-#[doc(hidden)]
-pub const GROUP_MEMBERS_RETURN_MS: u64 = 45_000;
-
-/// Unused. It remains for programs that refer to it.
-#[doc(hidden)]
-pub const GROUP_MEMBERS_ASKED_MAX: usize = 100_000;
-
-/// Unused. It remains for programs that refer to it.
-#[doc(hidden)]
-pub const GROUP_MEMBERS_HEARD_MS: u64 = 6_000;
-
 /// How far the wall clock may jump ahead of the monotonic clock between two checks and still be used to delete data.
 pub const CLOCK_LEAP_MS: i64 = 600_000;
 
@@ -276,10 +252,6 @@ pub const RETENTION_WINDOWS_MAX: usize = if cfg!(test) { 3 } else { 10_000 };
 /// reserved for a manifest, indexes, log preallocation and entries without records.
 pub const FREE_BYTES_MIN: u64 = 64 << 20;
 
-// A limit of earlier releases. Every waiting fetch is woken.
-#[doc(hidden)]
-pub const FETCH_WAITS_MAX: usize = 1 << 18;
-
 /// Partitions in all fetch sessions, about 120 bytes each. At the limit, a client gets no session, or loses it when it
 /// adds partitions, and sends full fetch requests.
 pub const FETCH_SESSION_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 1 << 20 };
@@ -301,9 +273,6 @@ pub(crate) const DESCRIBED_GROUP_CONFIGS_MAX: usize = if cfg!(test) { 2 } else {
 pub const TOPIC_CONFIGS_MAX: usize = 256;
 
 // --- deduplicated topics ------------------------------------------------------------------------------
-
-/// Keys stored per partition and in total. They are defined in `types` because the state machine depends on them.
-pub use crate::types::keys::{DEDUPE_KEYS_MAX, DEDUPE_KEYS_PER_PARTITION_MAX};
 
 /// Records in one batch of a deduplicated topic. Their keys, 16 bytes each, must fit into [`ENTRY_METADATA_BYTES_MAX`].
 /// A larger batch is refused with MESSAGE_TOO_LARGE, and Java's producer splits it.
@@ -345,13 +314,6 @@ pub const DESCRIBED_PARTITIONS_MAX: usize = if cfg!(test) { 20 } else { 2_000 };
 
 /// Size of a compiled subscription or ListTransactions pattern. More is refused with INVALID_REGULAR_EXPRESSION.
 pub const PATTERN_BYTES_MAX: usize = 1 << 20;
-
-/// Elements of all arrays in one request. Kafka advises at most 200,000 partitions per cluster, and a decoded element
-/// takes up to ten times its encoded size. A request with more is malformed.
-pub const REQUEST_ELEMENTS_MAX: usize = crate::types::schema::REQUEST_ELEMENTS_MAX;
-
-/// Tagged fields in one request. No known client sends unknown ones. A request with more is malformed.
-pub const REQUEST_TAGGED_FIELDS_MAX: usize = crate::types::schema::REQUEST_TAGGED_FIELDS_MAX;
 
 /// Topics with metrics, including those deleted since the last scrape. At the limit, all topic counters are reset.
 pub const TOPIC_METRICS_MAX: usize = 200_000;

@@ -2,10 +2,10 @@
 //! is parsed at start, and again on request ([`reload`]).
 //!
 //! [`Choices`] is one source, with every field optional: a file, or the command line with its environment
-//! variables. [`Config::resolve`] merges the sources into the effective [`Config`], and names the key of any invalid
+//! variables. [`Config::examine`] merges the sources into the effective [`Config`], and names the key of any invalid
 //! value.
 //!
-//! Begin reading at `Config::resolve`. The resource limits are in `limits.rs`.
+//! Begin reading at `Config::examine`. The resource limits are in `limits.rs`.
 //!
 //! # Add a setting
 //!
@@ -13,15 +13,13 @@
 //!
 //! For a broker setting:
 //!
-//! 1. Add a `pub(crate)` field with its default to a part of `Settings` that already has private fields, such as
-//!    `StoreSettings` or `Others`. `Settings` itself is released, and gains no fields.
-//! 2. Add its name and range to `TABLE` in `src/config/settings/mod.rs`, or to that part's own table. If it can change
-//!    without a restart, add it to `Settings::reloaded`.
+//! 1. Add a field and its default to `Settings` in `src/config/settings/mod.rs`.
+//! 2. Add its name and range to `TABLE` in `src/config/settings/table.rs`. If it can change without a restart, add it
+//!    to `Settings::reloaded`.
 //! 3. Add it to `BROKER_SETTINGS` in `src/types/settings/broker_table/mod.rs`, with the description for DescribeConfigs
 //!    and the manual.
-//! 4. For a setting of the leader, add a field to a `#[non_exhaustive]` part of `LeaderSettings`, such as
-//!    `StagingSettings`, and fill it in `src/leader/settings.rs`. Reloads reach it without further code. Pass any other
-//!    setting to its module in `src/server/options/mod.rs`.
+//! 4. For a setting of the leader, add a field to `LeaderSettings`, and fill it in `src/leader/settings.rs`. Reloads
+//!    reach it without further code. Pass any other setting to its module in `src/server/options/mod.rs`.
 //! 5. If it can be set for the whole cluster at run time, list it in `src/config/cluster.rs`, and look it up in the
 //!    replicated state where it is used, as `LeaderSettings::under` does.
 //! 6. If Kafka or Redpanda has another name for it, add that to `src/types/settings/names/broker.rs`.
@@ -29,10 +27,9 @@
 //! A security setting is listed in `src/config/security/given.rs`, read beside that file, and described in
 //! `docs/reference/security-settings.md`.
 //!
-//! For a topic setting, add a row to `TOPIC_SETTINGS` in `src/types/settings/topic_table.rs`. If an existing field
-//! holds it, read it in `TopicSettings::from_configs` in `src/types/settings/mod.rs`. Otherwise read it into a private
-//! type, as `Topic::tiering` does. If it changes how entries are applied, it needs a feature level, like a new kind of
-//! entry.
+//! For a topic setting, add a row to `TOPIC_SETTINGS` in `src/types/settings/topic_table.rs`. Checkpoints store
+//! the fields of `TopicSettings` by position, so read a new setting into a type of its own, as `Topic::tiering` does.
+//! If it changes how entries are applied, it needs a feature level, like a new kind of entry.
 //!
 //! Finally, test its effect as `compat-tests/rust/wire/README.md` shows, and run `scripts/fix.sh --golden`.
 
@@ -282,6 +279,7 @@ impl Config {
     ///
     /// # Errors
     /// If a value is invalid. Several problems are named together.
+    #[cfg(test)]
     pub fn resolve(sources: &[Choices]) -> Result<Self, ConfigError> {
         let (config, problems) = Self::examine(sources);
         ConfigError::of_all(problems).map_or(Ok(config), Err)
@@ -331,12 +329,6 @@ impl Config {
         if let Ok(security) = security::Security::of(self) {
             security.warn_of_open_ports(self);
         }
-    }
-
-    /// The name of [`Self::warn_of_open_ports`] in earlier releases.
-    #[doc(hidden)]
-    pub fn warn_of_strangers(&self) {
-        self.warn_of_open_ports();
     }
 
     /// Returns the keys in which `other` differs, ignoring the log filter and the settings that can be read by name.

@@ -108,7 +108,7 @@ impl Config {
 fn settings(mode: Mode, sources: &[Choices], problems: &mut Vec<ConfigError>) -> Settings {
     let mut settings = Settings::for_mode(mode);
     if is_redpanda_setup(sources) {
-        settings.others.added.registry_authorization = Some(false);
+        settings.registry_authorization = Some(false);
     }
     for source in sources {
         let mut seen = BTreeMap::new();

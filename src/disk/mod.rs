@@ -16,6 +16,7 @@ use rustix::net::SendFlags;
 
 mod direct;
 mod directory;
+#[cfg(any(test, feature = "simulation"))]
 pub mod faulty;
 mod priority;
 pub mod real;
@@ -24,6 +25,7 @@ mod removal;
 mod watched;
 
 pub(crate) use directory::create_synced;
+#[cfg(any(test, feature = "simulation"))]
 pub use faulty::FaultyDisk;
 pub use priority::run_first;
 pub(crate) use priority::runs_first;
@@ -170,13 +172,6 @@ pub trait File: Send + Sync + Debug {
     /// If the operating system reports an error, or the disk does not record the time.
     fn modified(&self) -> io::Result<SystemTime> {
         Err(io::ErrorKind::Unsupported.into())
-    }
-    /// Returns whether the file is empty.
-    ///
-    /// # Errors
-    /// If the operating system reports an error.
-    fn is_empty(&self) -> io::Result<bool> {
-        Ok(self.len()? == 0)
     }
 }
 

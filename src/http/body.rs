@@ -69,13 +69,16 @@ pub(super) fn reduce(share: &mut Share, bytes: usize) {
 
 /// Returns the bytes of a response, which hold the share until they are sent.
 pub(super) fn holding(bytes: Bytes, share: Share) -> Bytes {
-    struct Held(Bytes, #[allow(dead_code, reason = "it is only dropped")] Share);
+    struct Held {
+        bytes: Bytes,
+        _share: Share,
+    }
     impl AsRef<[u8]> for Held {
         fn as_ref(&self) -> &[u8] {
-            &self.0
+            &self.bytes
         }
     }
-    if share.is_some() { Bytes::from_owner(Held(bytes, share)) } else { bytes }
+    if share.is_some() { Bytes::from_owner(Held { bytes, _share: share }) } else { bytes }
 }
 
 /// Refuses a body that is not declared as JSON. A web page cannot send that to another origin without its consent.

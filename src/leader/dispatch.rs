@@ -46,8 +46,7 @@ impl Leader {
             Request::ConsumerGroupHeartbeat(beat) => self.consumer_heartbeat(cx, caller, token, *beat),
             Request::OffsetCommit(commit) => self.route_offset_commit(cx, caller, token, commit),
             Request::OffsetFetch(fetch) => self.offset_fetch(cx, caller.clone(), token, fetch),
-            Request::ListGroups
-            | Request::DescribeGroups(_)
+            Request::DescribeGroups(_)
             | Request::DescribeConsumerGroups(_)
             | Request::DeleteGroups(_)
             | Request::DeleteOffsets(_) => self.group_handler().administer_groups(cx, token, request),

@@ -130,7 +130,7 @@ impl Leader {
 
     /// Runs the periodic check of every subject and the next step of expiry, if they are due.
     pub(super) fn expire(&mut self, cx: &mut EventContext<'_>) {
-        let is_check = self.expiry.begin_check(cx.now.mono_ms, self.transactions.staging.budgets.check_every_ms);
+        let is_check = self.expiry.begin_check(cx.now.mono_ms, self.settings.budgets.check_every_ms);
         if is_check {
             self.stage_handler().write_again(cx);
         }

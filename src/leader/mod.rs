@@ -43,10 +43,8 @@ mod staging;
 mod stats;
 pub mod transactions;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use self::{cleanup::retention_window as windows, transactions::describe as inspect};
-
+#[cfg(feature = "simulation")]
+pub use settings::OutboxSettings;
 pub use settings::{LeaderSettings, StagingSettings};
 pub use stats::{GroupCounts, LeaderStats};
 
@@ -55,7 +53,7 @@ use crate::state::command::{Command, Entry, FeatureLevel, Outcome};
 use crate::types::{ConnectionId, LogIndex, Now, PartitionFacts, Refusal, Term, TopicPartition};
 pub use cleanup::retention::RetentionLimits;
 use groups::Groups;
-pub use outbox::{OutboxNote, OutboxSettings, OutboxStats};
+pub use outbox::{OutboxNote, OutboxStats};
 pub(crate) use produce::cuts::{awaits_cut, cut, needs_cuts};
 use proposals::Purpose;
 use request::{Caller, Client, MemberRef, Request, Response, Token};
@@ -65,10 +63,6 @@ pub(crate) use transactions::placement::StagingStats;
 pub(crate) use transactions::standby::StandbyChange;
 pub(crate) use transactions::standby::protection::{Cover, Exposure};
 pub(crate) use transactions::standby::recovery::{Collected, KeptStage};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::RetentionLimits as Kept;
 
 /// Identifies a proposal until its result is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -183,7 +177,7 @@ impl Leader {
         self.earlier_terms.term_started(newest);
         self.groups.begin(machine, now);
         self.role = Role::Leading(term);
-        self.expiry.start_term(now.mono_ms, self.transactions.staging.budgets.check_every_ms);
+        self.expiry.start_term(now.mono_ms, self.settings.budgets.check_every_ms);
         self.outbox.taint_all(machine, now.mono_ms);
         let mut cx = EventContext { machine, now, term, out };
         self.proposals.start_term(machine);

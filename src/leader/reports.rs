@@ -8,19 +8,11 @@ use super::groups::timers::ExpiredMember;
 use super::outbox::OutboxStats;
 use super::transactions::aborts::AbortCause;
 use super::transactions::placement::StagingStats;
-use super::{GroupCounts, Leader, LeaderStats, Role};
+use super::{Leader, LeaderStats, Role};
 use crate::state::Machine;
 use crate::types::{Refusal, TopicPartition};
 
 impl Leader {
-    /// Returns the metric values of every group that has members or a generation.
-    pub fn group_counts(&self) -> impl Iterator<Item = GroupCounts> {
-        let of = |id: &Arc<str>, members, generation| GroupCounts { id: Arc::clone(id), members, generation };
-        let classic = self.groups.iter().map(move |group| of(group.id(), group.member_count(), group.generation()));
-        let consumers = self.groups.consumers();
-        classic.chain(consumers.map(move |group| of(&group.id, group.members.len(), group.assignment_epoch)))
-    }
-
     /// Returns counters and gauges for metrics.
     pub fn stats(&self) -> LeaderStats {
         let usage = self.transactions.usage();
@@ -49,7 +41,7 @@ impl Leader {
 
     /// Returns the use of each budget, and what the budgets have evicted and refused.
     pub(crate) fn budgets(&self, machine: &Machine) -> (Vec<Usage>, Pressure) {
-        (self.transactions.staging.budgets.usage(machine, self.groups.usage()), self.expiry.pressure)
+        (self.settings.budgets.usage(machine, self.groups.usage()), self.expiry.pressure)
     }
 
     /// Returns the partitions that have too many aborted transactions, for the sequencer to update.

@@ -63,6 +63,12 @@ pub struct LeaderSettings {
     pub principal_bytes_max: Option<usize>,
     /// Present if ACLs are checked. A pattern then matches only the topics that its member may describe.
     pub policy: Option<Arc<Policy>>,
+    /// `super.users`, for ACLs that are turned on at run time.
+    pub super_users: BTreeSet<String>,
+    /// `katomic.atomic.receipt.ms`.
+    pub receipt_ms: i64,
+    /// The limits on the state of producers and transactional ids.
+    pub budgets: Budgets,
     /// This node's defaults for topic settings, by the names of the topic settings. It also has the settings for
     /// retention and for groups that the node was given, by their own names.
     pub topic_defaults: BTreeMap<&'static str, String>,
@@ -70,7 +76,6 @@ pub struct LeaderSettings {
 
 /// How a leader stages transactions, beyond [`LeaderSettings`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StagingSettings {
     /// `katomic.txn.staging=auto`. [`replicated_staging`](LeaderSettings::replicated_staging) takes
     /// precedence.
@@ -83,13 +88,8 @@ pub struct StagingSettings {
     pub restartable_id_prefixes: Vec<String>,
     /// `katomic.txn.restartable.auto`: so are the ids of librdkafka producers that commit offsets.
     pub(crate) is_restartable_auto: bool,
-    /// `katomic.atomic.receipt.ms` of this node.
-    pub(crate) receipt_ms: i64,
     /// `katomic.default.txn.order=send` on this node.
     pub(crate) is_send_order_default: bool,
-    /// `super.users`, for ACLs that are turned on at run time. `LeaderSettings` cannot gain a field.
-    pub(crate) super_users: BTreeSet<String>,
-    pub(crate) budgets: Budgets,
     /// `--mode production`: a single voter logs its transactions, because it has no standby.
     pub(crate) logs_when_alone: bool,
 }
@@ -102,10 +102,7 @@ impl Default for StagingSettings {
             txn_bytes_max: limits::TXN_BYTES_DEFAULT,
             restartable_id_prefixes: Vec::new(),
             is_restartable_auto: true,
-            receipt_ms: limits::RECEIPT_MS_DEFAULT,
             is_send_order_default: false,
-            super_users: [].into(),
-            budgets: Budgets::default(),
             logs_when_alone: false,
         }
     }
@@ -137,8 +134,8 @@ impl OutboxSettings {
 
 impl LeaderSettings {
     /// Returns these settings, overridden by those that were set for the whole cluster.
-    fn under(&self, cluster: &Configs, staging: &StagingSettings) -> Self {
-        let rules = Rules { policy: self.policy.clone(), super_users: staging.super_users.clone(), ..Rules::default() };
+    fn under(&self, cluster: &Configs) -> Self {
+        let rules = Rules { policy: self.policy.clone(), super_users: self.super_users.clone(), ..Rules::default() };
         let mut own = Self { policy: rules.under(cluster).policy, ..self.clone() };
         for (name, field) in [
             ("transaction.max.timeout.ms", &mut own.transaction_max_timeout_ms),
@@ -242,7 +239,7 @@ impl Leader {
     /// Applies the cluster-wide settings. While leading, also proposes this node's defaults for topic settings, if the
     /// replicated state has others.
     pub(crate) fn follow_cluster(&mut self, machine: &Machine, now: Now) -> Vec<Action> {
-        self.use_settings(self.node.settings.under(machine.configs(), &self.transactions.staging));
+        self.use_settings(self.node.settings.under(machine.configs()));
         let logged = machine.configs().get("katomic.txn.logged.id.prefixes").map(prefixes);
         let has_new_prefixes = self.transactions.set_cluster_prefixes(logged);
         let Role::Leading(term) = self.role else { return Vec::new() };
@@ -280,6 +277,13 @@ impl From<&Settings> for LeaderSettings {
             message_max_bytes: settings.message_max_bytes.unsigned_abs(),
             principal_bytes_max: settings.txn_principal_bytes_max.map(bytes),
             policy: settings.security.policy(),
+            super_users: settings.security.super_users(),
+            receipt_ms: settings.receipt_ms,
+            budgets: Budgets {
+                producer_bytes: bytes(settings.producer_bytes_max),
+                transactional_ids: bytes(settings.txn_ids_max),
+                ..Budgets::default()
+            },
             topic_defaults: settings.defaults_for_topics().into_iter().chain(given).collect_tree(),
             outbox: OutboxSettings {
                 fused: settings.outbox_fused_enabled,
@@ -299,26 +303,19 @@ impl From<&Settings> for StagingSettings {
         Self {
             auto: settings.txn_staging == "auto",
             logged_id_prefixes: prefixes(&settings.txn_logged_id_prefixes),
-            restartable_id_prefixes: prefixes(&settings.others.added.restartable_id_prefixes),
-            is_restartable_auto: settings.others.added.restartable_auto,
-            receipt_ms: settings.others.added.receipt_ms,
-            is_send_order_default: settings.others.added.txn_order == "send",
+            restartable_id_prefixes: prefixes(&settings.restartable_id_prefixes),
+            is_restartable_auto: settings.restartable_auto,
+            is_send_order_default: settings.txn_order == "send",
             txn_bytes_max: bytes(settings.txn_bytes_max),
-            super_users: settings.security.super_users(),
             logs_when_alone: false,
-            budgets: Budgets {
-                producer_bytes: bytes(settings.others.added.producer_bytes_max),
-                transactional_ids: bytes(settings.others.added.txn_ids_max),
-                ..Budgets::default()
-            },
         }
     }
 }
 
 impl Default for LeaderSettings {
-    /// Returns the settings of a node in development mode.
+    /// Returns the settings of a node in development mode. Unit tests get budgets that they can reach.
     fn default() -> Self {
-        Self::from(&Settings::for_mode(Mode::Dev))
+        Self { budgets: Budgets::default(), ..Self::from(&Settings::for_mode(Mode::Dev)) }
     }
 }
 

@@ -138,13 +138,13 @@ impl Source {
 
 /// Lists the groups of one broker, without their offsets.
 fn list(client: &mut Client, is_wanted: impl Fn(&str) -> bool) -> Result<Vec<(String, Group)>, Error> {
-    let mut response = client.ask(&ListGroupsRequest::default(), 4)?;
+    let mut response = client.request(&ListGroupsRequest::default(), 4)?;
     check(response.error_code, Some(&format!("ListGroups at {}", client.address())))?;
     response.groups.retain(|it| is_wanted(&it.group_id));
     // Before version 4 the list has no states. A group whose state stays unknown counts as running.
     for part in response.groups.chunks_mut(PIPELINED).filter(|part| part.iter().any(|it| it.group_state.is_empty())) {
         let request = DescribeGroupsRequest::default().with_groups(part.iter().map(|it| it.group_id.clone()).collect());
-        for described in client.ask(&request, 4)?.groups.into_iter().filter(|it| it.error_code == 0) {
+        for described in client.request(&request, 4)?.groups.into_iter().filter(|it| it.error_code == 0) {
             if let Some(listed) = part.iter_mut().find(|it| it.group_id == described.group_id) {
                 listed.group_state = text(&shortened(&described.group_state));
             }
@@ -180,10 +180,10 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
             .with_require_stable(is_stable)
     };
     // A running transactional worker nearly always has pending offsets. It blocks a promotion anyway.
-    let sent = names.iter().map(|name| client.send_request(&request(name, !groups[*name].has_members), 7));
+    let sent = names.iter().map(|name| client.send(&request(name, !groups[*name].has_members), 7));
     let mut unstable = Vec::new();
     for (name, sent) in names.iter().copied().zip(sent.collect::<Result<Vec<_>, _>>()?) {
-        let response = client.receive_response::<OffsetFetchRequest>(sent)?;
+        let response = client.receive::<OffsetFetchRequest>(sent)?;
         let of_partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         if of_partitions.chain([response.error_code]).any(|code| code == E::UnstableOffsetCommit.code()) {
             unstable.push(name);
@@ -194,7 +194,7 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
         }
     }
     for name in unstable {
-        let offsets = offsets_in(&client.ask(&request(name, false), 7)?, name, left)?;
+        let offsets = offsets_in(&client.request(&request(name, false), 7)?, name, left)?;
         let group = groups.entry(name.clone()).or_default();
         (group.offsets, group.is_unstable) = (offsets, true);
     }
@@ -202,33 +202,32 @@ fn fetch_offsets(client: &mut Client, names: &[String], groups: &mut Groups, lef
 }
 
 fn fetch_queues(client: &mut Client, name: &str, group: &mut Group, left: &mut usize) -> Result<(), Error> {
-    let (code, queues) = client.share_lags(name)?;
+    let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
+    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
+    // Only Katomic owes dead letters. Other brokers ignore the tagged field.
+    let response = client.request(&request.with_unknown_tagged_field(TAG, Default::default()), 1)?;
+    let found = response.groups.first().ok_or("the answer to DescribeShareGroupOffsets names no group")?;
+    let queues =
+        || found.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_name.as_str(), it)));
+    let code = queues().map(|(_, queue)| queue.error_code).find(|code| *code != 0).unwrap_or(found.error_code);
     match E::try_from_code(code) {
         None | Some(E::GroupIdNotFound) => {}
         Some(DENIED) => group.is_denied = true,
         Some(error) => return Err(group_error(ApiKey::DescribeShareGroupOffsets, name, error)),
     }
-    for (topic, partition, start, lag) in queues {
+    for (topic, queue) in queues() {
         *left = charge(*left, topic.len() + 2 * OFFSET_BYTES)?;
-        let place: Place = (topic.into(), partition);
-        group.lags.extend(lag.filter(|_| start >= 0).map(|lag| (place.clone(), lag.unsigned_abs())));
-        group.offsets.insert(place, (start, String::new()));
+        let place: Place = (topic.into(), queue.partition_index);
+        // Before Kafka 4.2 a broker reports no lag.
+        let lag = u64::try_from(queue.lag).ok().filter(|_| queue.start_offset >= 0);
+        group.lags.extend(lag.map(|lag| (place.clone(), lag)));
+        group.offsets.insert(place, (queue.start_offset, String::new()));
     }
     if code == 0 && !group.has_members {
-        group.owed_letters = owed_letters(client, name)?;
+        let details = queues().filter_map(|(_, it)| serde_json::from_slice(it.unknown_tagged_fields.get(&TAG)?).ok());
+        group.owed_letters = details.map(|it: QueueDetails| it.owed).fold(0, u64::saturating_add);
     }
     Ok(())
-}
-
-/// Only Katomic owes dead letters. Other brokers ignore the tagged field.
-fn owed_letters(client: &mut Client, name: &str) -> Result<u64, Error> {
-    let group = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(name))).with_topics(None);
-    let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group]);
-    let groups = client.ask(&request.with_unknown_tagged_field(TAG, Default::default()), 0)?.groups;
-    let queues = groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
-    let details =
-        queues.filter_map(|it| serde_json::from_slice::<QueueDetails>(it.unknown_tagged_fields.get(&TAG)?).ok());
-    Ok(details.map(|it| it.owed).fold(0, u64::saturating_add))
 }
 
 fn offsets_in(

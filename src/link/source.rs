@@ -125,7 +125,7 @@ impl Source {
     /// Sends a request to the broker that has last given the metadata.
     pub(super) fn ask_any<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, Error> {
         let address = self.contacts.first().cloned().unwrap_or_default();
-        self.with(&address, |client| client.ask(request, version))
+        self.with(&address, |client| client.request(request, version))
     }
 
     /// Returns whether that broker has an API.
@@ -139,7 +139,7 @@ impl Source {
         let (first, mut other) = (self.contacts.first().cloned(), Layout::default());
         let mut brokers = layout.brokers.values().filter(|it| layout.brokers.len() > 1 && Some(*it) != first.as_ref());
         _ = brokers
-            .any(|broker| self.with(broker, |client| other.add(client.ask_metadata(Some(topics.to_vec()))?)).is_ok());
+            .any(|broker| self.with(broker, |client| other.add(client.metadata(Some(topics.to_vec()))?)).is_ok());
         other
     }
 
@@ -147,10 +147,10 @@ impl Source {
     pub(super) fn layout(&mut self, wanted: &[&str]) -> Result<Layout, Error> {
         let describe = |client: &mut Client| {
             let mut layout = Layout::default();
-            layout.add(client.ask_metadata(None)?)?;
+            layout.add(client.metadata(None)?)?;
             let missing: Vec<&str> = wanted.iter().copied().filter(|name| !layout.topics.contains_key(*name)).collect();
             if !missing.is_empty() {
-                layout.add(client.ask_metadata(Some(missing))?)?;
+                layout.add(client.metadata(Some(missing))?)?;
             }
             Ok(layout)
         };
@@ -213,7 +213,8 @@ pub(super) fn list_offsets(
         ListOffsetsTopic::default().with_name(topic_name(&of[0].0)).with_partitions(of.iter().map(partition).collect())
     };
     let topics = places.chunk_by(|a, b| a.0 == b.0).map(topic).collect();
-    let response = client.ask(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics), 4)?;
+    let response =
+        client.request(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(topics), 4)?;
     let topics = response.topics.iter();
     let found: BTreeMap<_, _> = topics
         .flat_map(|of| of.partitions.iter().map(|it| ((of.name.as_str(), it.partition_index), it)))
@@ -244,7 +245,7 @@ pub(super) fn fetch(client: &mut Client, from: &[(Place, i64, i32)], bytes_max: 
         .with_isolation_level(READ_COMMITTED)
         .with_session_epoch(-1)
         .with_topics(from.chunk_by(|a, b| a.0.0 == b.0.0).map(topic).collect());
-    let response = client.ask(&request, 11)?;
+    let response = client.request(&request, 11)?;
     check(response.error_code, Some("Fetch")).map(|()| response)
 }
 

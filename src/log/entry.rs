@@ -24,11 +24,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::state::command::{Command, Entry, FeatureLevel};
 use crate::types::BatchKeys;
+use crate::types::encoding;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::trees::CollectTree;
 
@@ -61,8 +62,8 @@ pub enum EntryError {
     #[error("unknown kind {0} of entry")]
     Kind(u8),
     /// The metadata does not match the entry's kind.
-    #[error("the entry's metadata cannot be decoded: {0}")]
-    Meta(#[from] postcard::Error),
+    #[error("the entry's metadata cannot be decoded: {}", encoding::cause(.0))]
+    Meta(#[from] encoding::Undecodable),
     /// The membership is inconsistent.
     #[error("the entry's members are invalid: {0}")]
     Members(String),
@@ -185,7 +186,7 @@ pub fn encode_members(members: &Members) -> Bytes {
 fn head(version: u8, kind: u8, meta: &impl Serialize) -> Bytes {
     let mut prefix = Vec::with_capacity(HEAD_BYTES_USUAL);
     prefix.extend([version, kind, 0, 0, 0, 0]);
-    let mut out = postcard::to_extend(meta, prefix).expect("a Vec takes any number of bytes");
+    let mut out = encoding::appended(prefix, meta);
     let meta_len = u32::try_from(out.len() - PREFIX_BYTES).expect("metadata is smaller than a request");
     out[2..PREFIX_BYTES].copy_from_slice(&meta_len.to_le_bytes());
     Bytes::from(out)
@@ -263,11 +264,10 @@ fn nothing_after(bytes: &Bytes, end: usize) -> Result<(), EntryError> {
     if bytes.len() == end { Ok(()) } else { Err(EntryError::Lengths) }
 }
 
-/// Concatenates the buffers, for tests and tools. The log writes them without copying.
+/// Concatenates the buffers. The log writes them without copying.
+#[cfg(test)]
 pub fn concat(pieces: &[Bytes]) -> Bytes {
-    let mut out = BytesMut::with_capacity(pieces.iter().map(Bytes::len).sum());
-    pieces.iter().for_each(|piece| out.put_slice(piece));
-    out.freeze()
+    pieces.concat().into()
 }
 
 /// Checks that this build can read a log or checkpoint of `level`.

@@ -3,10 +3,6 @@
 
 use tokio::sync::watch;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::AbortOnPanic as WholeOrDead;
-
 /// Holds the first fatal error. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Fatal {

@@ -9,10 +9,6 @@ use crate::leader::outbox::Fallback;
 use crate::leader::{LeaderStats, OutboxStats};
 use crate::wal::WalStats;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::LogMetrics as Meters;
-
 /// The histograms on the request path.
 pub struct LogMetrics {
     /// The time from queueing entries until they are durable, `katomic_raft_append_latency_seconds`.

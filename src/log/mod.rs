@@ -53,16 +53,6 @@ mod standby;
 pub mod start;
 mod status;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use self::{
-    checkpoint as snapshot, checkpoint::purge as retain, checkpoint::recovery, checkpoint::scheduler as house,
-    cleanup::retention, cluster::address_change as moving, cluster::bootstrap, cluster::identity,
-    cluster::leader_transfer as transfer, cluster::listeners as advertised, cluster::maintenance, cluster::membership,
-    cluster::overview, metrics as meters, peers::catch_up, peers::throttle as pace, raft::entry_cache as tail,
-    raft::lease, raft::log_store, raft::types as raft_types, sequencer::in_flight, sequencer::state_machine as apply,
-};
-
 pub use archive::Archiving;
 use checkpoint::Checkpoints;
 use cluster::membership::Membership;
@@ -190,11 +180,11 @@ impl Log {
         let times = options.checkpoint_times();
         let catch_up = CatchUp::new(segments.clone(), options.catch_up_bytes_per_second);
         let replica =
-            checkpoint::recovery::resume(&store, segments, (checkpoint.as_ref(), hash), received, &options.progress)?;
+            checkpoint::recovery::replay(&store, segments, (checkpoint.as_ref(), hash), received, &options.progress)?;
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), store.durable(), checkpoint, written));
         let (mut leader, timeout) = (Leader::new(options.leader), options.proposal_timeout);
         leader.change_staging(options.staging);
-        let lease = Arc::new(Lease::new(identity.node_id, store.has_followed(identity.node_id)));
+        let lease = Arc::new(Lease::new(identity.node_id));
         let sequencer = Sequencer::new(replica.clone(), leader, lease.clone(), meters.clone(), timeout);
         let peers = Peers::new(identity, entry, options.seeds, lease.clone(), catch_up);
         peers.features().start(sequencer.feature_level(), options.feature_level_max, &fatal);
@@ -255,13 +245,6 @@ impl Log {
     /// Records a new client connection, so that a later term can recognise connections that are older than itself.
     pub fn accepted(&self, connection: ConnectionId) {
         self.node.sequencer.accepted(connection);
-    }
-
-    /// Waits until the queued requests, the proposals in flight and the segment writer's backlog are within their
-    /// limits.
-    pub async fn admitted(&self) {
-        self.node.sequencer.queue_shortened().await;
-        self.takes_requests().await;
     }
 
     /// Waits for room for a proposal, but not for the queue of others. The caller bounds its own unanswered requests.

@@ -220,7 +220,7 @@ pub fn abort_next_commit(log: &Log, transactional_id: &str) -> bool {
 /// Sets budgets that any producer and 30 transactional ids use up. Sequences are safe from eviction for `kept_ms`, and
 /// transactional ids for twice as long.
 pub fn use_tiny_budgets(options: &mut super::LogOptions, kept_ms: i64) {
-    options.staging.budgets = crate::leader::cleanup::expiry::budgets::Budgets {
+    options.leader.budgets = crate::leader::cleanup::expiry::budgets::Budgets {
         producer_bytes: 1,
         transactional_ids: 30,
         producer_kept_ms: kept_ms,

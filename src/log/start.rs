@@ -157,7 +157,7 @@ pub fn identity(
             let transport = options.transport.clone();
             on(runtime, async move {
                 let seeker = Seeker { node_id, me, seeds, cluster_id, data_dir: &data_dir, disk };
-                let identity = seeker.seek_over(&transport.tls, &listener, forming, transport.prover).await?;
+                let identity = seeker.seek(&transport.tls, &listener, forming, transport.prover).await?;
                 Ok((identity, Some(listener)))
             })
         }

@@ -144,13 +144,11 @@ pub trait Service: Clone + Send + Unpin + 'static {
     }
 
     /// Returns a new connection's access to the node's outgoing link.
-    #[doc(hidden)]
     fn sender(&self) -> Sender {
         Sender::default()
     }
 
     /// Returns a receiver that wakes when all connections are to be closed, because this node cannot serve them.
-    #[doc(hidden)]
     fn releases(&self) -> Option<watch::Receiver<()>> {
         None
     }
@@ -283,13 +281,16 @@ static METRICS: LazyLock<NetMetrics> = LazyLock::new(|| NetMetrics {
     latency: histogram!("redpanda_rpc_request_latency_seconds", "redpanda_server" => "kafka"),
 });
 
-/// Serves each listener with its own service until `stop` turns true. Connections then have the close timeout to send
-/// their pending responses. The limits apply to all listeners together.
-pub async fn serve<S: Service>(listeners: Vec<(TcpListener, S)>, settings: NetSettings, stop: watch::Receiver<bool>) {
+/// Serves listeners without TLS or relayed connections.
+#[cfg(test)]
+pub async fn serve_plain<S: Service>(
+    listeners: Vec<(TcpListener, S)>,
+    settings: NetSettings,
+    stop: watch::Receiver<bool>,
+) {
     let listeners = listeners.into_iter().map(|(listener, service)| (listener, (service, None))).collect();
     let requests = Arc::new(Semaphore::new(settings.requests_bytes_max.min(Semaphore::MAX_PERMITS)));
-    serve_secured(Sources { listeners, requests, relayed: None, admission: Admission::default() }, settings, stop)
-        .await;
+    serve(Sources { listeners, requests, relayed: None, admission: Admission::default() }, settings, stop).await;
 }
 
 /// Where connections come from.
@@ -305,12 +306,9 @@ pub(crate) struct Sources<S> {
 /// A listener's service, and its certificates if it uses TLS.
 pub(crate) type Served<S> = (S, Option<Arc<Tls>>);
 
-/// Does what [`serve`] does, with TLS, limits on new connections, and relayed connections.
-pub(crate) async fn serve_secured<S: Service>(
-    sources: Sources<S>,
-    settings: NetSettings,
-    mut stop: watch::Receiver<bool>,
-) {
+/// Serves each listener with its own service until `stop` turns true. Connections then have the close timeout to send
+/// their pending responses. The limits apply to all listeners together.
+pub(crate) async fn serve<S: Service>(sources: Sources<S>, settings: NetSettings, mut stop: watch::Receiver<bool>) {
     let Sources { listeners, relayed, mut admission, requests } = sources;
     let ((mut listeners, services), (mut relays, relay_service)): ((Vec<_>, Vec<_>), _) =
         (listeners.into_iter().unzip(), relayed.unzip());

@@ -82,7 +82,7 @@ async fn node(settings: NetSettings) -> Node {
     let addr = listener.local_addr().unwrap();
     let service = StandIn::default();
     let (stop, stopped) = watch::channel(false);
-    let served = tokio::spawn(serve(vec![(listener, service.clone())], settings, stopped));
+    let served = tokio::spawn(serve_plain(vec![(listener, service.clone())], settings, stopped));
     Node { addr, service, stop, served }
 }
 
@@ -97,7 +97,7 @@ async fn each_listener_dispatches_requests_to_its_own_service() {
         listeners.push((listener, service));
     }
     let (stop, stopped) = watch::channel(false);
-    let served = tokio::spawn(serve(listeners, NetSettings::default(), stopped));
+    let served = tokio::spawn(serve_plain(listeners, NetSettings::default(), stopped));
     for _ in 0..2 {
         let mut client = TcpStream::connect(addresses[1]).await.unwrap();
         client.write_all(&request(READ, 7)).await.unwrap();

@@ -210,7 +210,7 @@ fn poll_send(
 ) -> Poll<io::Result<usize>> {
     loop {
         std::task::ready!(stream.poll_write_ready(cx))?;
-        match stream.try_io(Interest::WRITABLE, || range.send_at_most(stream.as_fd(), bytes_max)) {
+        match stream.try_io(Interest::WRITABLE, || range.send(stream.as_fd(), bytes_max)) {
             // Readiness was cleared, so the next poll registers the waker.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -90,17 +90,19 @@ pub struct Fetched {
     pub result: Result<ReadBatches, SegmentError>,
 }
 
-/// The result of a fetch.
+/// The result of a fetch, without each partition's transactions.
+#[cfg(test)]
 #[derive(Debug)]
 pub struct Answered {
     /// The partitions, in request order.
     pub fetched: Vec<Fetched>,
     /// The share of the response memory. Keep it for as long as the batches are held.
-    pub share: Option<Share>,
+    _share: Option<Share>,
     /// How long it waited for data to arrive.
     pub waited: Duration,
 }
 
+#[cfg(test)]
 impl std::ops::Deref for Answered {
     type Target = [Fetched];
 
@@ -109,7 +111,7 @@ impl std::ops::Deref for Answered {
     }
 }
 
-/// The result of a fetch, which unlike [`Answered`] has each partition's transactions.
+/// The result of a fetch.
 #[derive(Debug)]
 pub(crate) struct Reads {
     pub fetched: Vec<PartitionRead>,
@@ -166,17 +168,19 @@ impl Reader {
         &self.segments
     }
 
+    /// Runs a fetch without the results about transactions.
+    #[cfg(test)]
+    pub async fn fetch(&self, fetch: Fetch) -> Answered {
+        let Reads { fetched, share, waited } = self.fetch_at(fetch, Isolation::ReadUncommitted).await;
+        Answered { fetched: fetched.into_iter().map(|read| read.fetched).collect(), _share: share, waited }
+    }
+
     /// Runs a fetch. Returns when `bytes_min` bytes are available, a byte limit is hit, a partition has an error, or
     /// `wait_max` has passed.
     ///
     /// All partitions are read at one visible index. A waiting fetch holds only its registration, and no records.
     /// In a topic with send order, the result includes markers and the records of open and aborted transactions.
-    pub async fn fetch(&self, fetch: Fetch) -> Answered {
-        let Reads { fetched, share, waited } = self.fetch_at(fetch, Isolation::ReadUncommitted).await;
-        Answered { fetched: fetched.into_iter().map(|read| read.fetched).collect(), share, waited }
-    }
-
-    /// Runs a fetch at an isolation level. An offset between the last stable offset and the high watermark waits.
+    /// An offset between the last stable offset and the high watermark waits.
     pub(crate) async fn fetch_at(&self, fetch: Fetch, isolation: Isolation) -> Reads {
         self.fetch_watching(fetch, isolation, &mut Watched::default(), &|| None).await
     }
@@ -224,13 +228,9 @@ impl Reader {
         }
     }
 
-    /// Returns the bounds of these partitions at one visible index, and checks the offsets. Reads no records.
-    pub fn look_up(&self, partitions: &[FetchPartition]) -> Vec<Fetched> {
-        self.look_up_stable(partitions).into_iter().map(|read| read.fetched).collect()
-    }
-
-    /// Returns these partitions' bounds and last stable offsets at one visible index, and checks the offsets.
-    pub(crate) fn look_up_stable(&self, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
+    /// Returns the bounds and last stable offsets of these partitions at one visible index, and checks the offsets.
+    /// Reads no records.
+    pub(crate) fn look_up(&self, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
         let view = View { visible: self.visible(), isolation: Isolation::ReadUncommitted, may_be_ahead: false };
         let bounds_of = |of: &FetchPartition| {
             let params = ReadParams { of: *of, bytes_max: 0, at_least_one: false };

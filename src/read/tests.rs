@@ -47,7 +47,7 @@ impl World {
     }
 
     fn apply(&self, index: u64, effects: &Effects) {
-        self.reader.segments.apply(LogIndex(index), Term(1), effects);
+        self.reader.segments.apply(LogIndex(index), Term(1), effects, &[]);
         self.reader.segments.publish(LogIndex(index));
     }
 
@@ -204,6 +204,7 @@ async fn fetch_offsets_can_be_validated_without_reading_records() {
     let mut world = World::new();
     world.append(&[0], 100);
     let looked = world.reader.look_up(&fetch(&[(0, 1), (0, 2), (1, 0), (7, 0)]).partitions);
+    let looked = Vec::from_iter(looked.into_iter().map(|read| read.fetched));
     assert_eq!((looked[0].bounds.unwrap().high_watermark, looked[0].result.is_ok()), (Offset(1), true));
     assert!(matches!(looked[1].result, Err(SegmentError::OffsetOutOfRange)));
     assert!(looked[2].result.as_ref().is_ok_and(|batches| batches.bytes == 0));

@@ -19,14 +19,9 @@ use crate::types::{LogIndex, RecordBatch, Term, TopicId, TopicPartition};
 
 impl Segments {
     /// Applies an entry's effects: creates and deletes partitions, and pushes batches to the tails. Does no I/O. The
-    /// changes stay invisible until [`Segments::publish`].
-    pub fn apply(&self, index: LogIndex, term: Term, effects: &Effects) {
-        self.apply_stored(index, term, effects, &[]);
-    }
-
-    /// Applies like [`Segments::apply`]. `stored` is the entry as the Raft log has it. Large batches that are slices of
-    /// it need not be written again.
-    pub(crate) fn apply_stored(&self, index: LogIndex, term: Term, effects: &Effects, stored: &[Bytes]) {
+    /// changes stay invisible until [`Segments::publish`]. `stored` is the entry as the Raft log has it. Large batches
+    /// that are slices of it need not be written again.
+    pub(crate) fn apply(&self, index: LogIndex, term: Term, effects: &Effects, stored: &[Bytes]) {
         self.shared.damage.note_term(term);
         self.shared.space.note_metadata(stored.first().map_or(0, Bytes::len));
         let (stages, epoch) = (&effects.stages, term.leader_epoch());

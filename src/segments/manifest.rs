@@ -33,6 +33,7 @@ use super::{Checkpoint, SegmentError};
 use crate::disk::{Disk, File};
 use crate::state::command::AbortedRow;
 use crate::types::checksum::crc32c;
+use crate::types::encoding;
 use crate::types::{LogIndex, Offset, PartitionId, Term, TopicId};
 
 const MAGIC: &[u8; 8] = b"KATOMANI";
@@ -189,8 +190,7 @@ fn write_if(
     admit: impl FnOnce(u64) -> io::Result<()>,
 ) -> io::Result<u64> {
     let tables = Tables { applied: checkpoint.applied, received, manifest };
-    let encodes = "plain data without maps encodes into a growing vector";
-    let mut tables = postcard::to_stdvec(&tables).expect(encodes);
+    let mut tables = encoding::encoded(&tables);
     let of = |topic: &'_ Topic| topic.partitions.iter().filter_map(|of| Addition::of(topic.id, of)).collect::<Vec<_>>();
     let additions: Vec<Addition> = manifest.topics.iter().flat_map(of).collect();
     let archived: Vec<ArchivedOf> = manifest.topics.iter().flat_map(archived_of).collect();
@@ -202,13 +202,13 @@ fn write_if(
         (true, true) => FORMAT,
     };
     if format >= FORMAT_COMPACTED {
-        tables = postcard::to_extend(&additions, tables).expect(encodes);
+        tables = encoding::appended(tables, &additions);
     }
     if format >= FORMAT_ARCHIVED {
-        tables = postcard::to_extend(&archived, tables).expect(encodes);
+        tables = encoding::appended(tables, &archived);
     }
     if format >= FORMAT_ABORTED {
-        tables = postcard::to_extend(&aborted, tables).expect(encodes);
+        tables = encoding::appended(tables, &aborted);
     }
     let sections: [&[u8]; 3] = [&tables, &checkpoint.raft, &checkpoint.state];
     let header = header(format, sections.map(|section| section.len() as u64));
@@ -349,7 +349,7 @@ pub(super) fn decode(path: &Path, bytes: Bytes) -> Result<(Manifest, Checkpoint)
 }
 
 fn decode_tables(bytes: &[u8], format: u32) -> Result<Tables, String> {
-    let undecodable = |error: postcard::Error| error.to_string();
+    let undecodable = |error| encoding::cause(&error);
     let (mut tables, mut rest): (Tables, &[u8]) = postcard::take_from_bytes(bytes).map_err(undecodable)?;
     if format >= FORMAT_COMPACTED {
         let additions: Vec<Addition>;

@@ -72,20 +72,16 @@ use shared::transfers::Transfers;
 use shared::{Closer, Shared};
 pub(crate) use transfer::base;
 pub use transfer::receive::{Incoming, PieceRequest, TransferProgress};
-pub use transfer::send::{FileRef, Piece, TransferError, Want};
+pub use transfer::send::{Piece, TransferError, Want};
 pub use verify::{Verified, verify};
 use writer::queue::{CheckpointJob, InstallJob, Job, Queue};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::PieceRequest as Asked;
 
 /// The configuration of [`Segments`].
 #[derive(Clone, Debug)]
 pub struct SegmentOptions {
     /// Directory with one folder per partition, `<topic>-<partition>`, and the manifest beside them.
     pub dir: PathBuf,
-    /// Bytes waiting for the segment writer at which [`Segments::is_full`] becomes true.
+    /// Bytes waiting for the segment writer at which [`Segments::is_behind`] becomes true.
     pub unwritten_bytes_max: usize,
     /// Bytes of written batches that stay in memory for tail reads, over all partitions.
     pub tail_bytes_max: usize,
@@ -227,6 +223,7 @@ impl Segments {
     }
 
     /// Returns whether the writer is behind, is out of disk space, or has failed. No writes should be admitted then.
+    #[cfg(test)]
     pub fn is_full(&self) -> bool {
         self.shared.queue.is_full()
     }
@@ -246,13 +243,8 @@ impl Segments {
         u64::try_from(self.shared.queue.headroom()).unwrap_or(0)
     }
 
-    /// Waits until [`Segments::is_full`] is false, or the writer has failed or was closed.
-    pub async fn until_room(&self) {
-        self.shared.queue.until_not_full().await;
-    }
-
     /// Returns the writer's first error. The node must then stop. A full disk is not an error: see
-    /// [`Segments::is_full`].
+    /// [`Segments::is_out_of_space`].
     pub fn failure(&self) -> Option<String> {
         self.shared.queue.failure()
     }

@@ -9,7 +9,7 @@
 //! run of applied entries, and `admin` reads from both. Kafka connections, the HTTP listeners, the admin server and
 //! Raft each have a tokio runtime, so that no admin request delays a client.
 //!
-//! Begin reading at `run`, the entry point of a node. The binary calls its variant `run_from`.
+//! Begin reading at `run`, the entry point of a node.
 
 mod forming;
 mod http;
@@ -114,16 +114,12 @@ pub enum ServerError {
     Failed(String),
 }
 
-/// Runs a node until SIGTERM or SIGINT. `read` rereads the configuration for a reload.
+/// Runs a node until SIGTERM or SIGINT. `read` rereads the configuration for a reload. `when_locked` gets the data
+/// directory once no other process can use it.
 ///
 /// # Errors
 /// If it cannot start, or had to stop.
-pub fn run(config: Config, read: Read) -> Result<(), ServerError> {
-    run_from(config, read, protections::Sources::default(), &|_| Ok(()))
-}
-
-/// Runs a node until SIGTERM or SIGINT. Calls `when_locked` with the data directory once no other process can use it.
-pub(crate) fn run_from(
+pub(crate) fn run(
     mut config: Config,
     read: Read,
     sources: protections::Sources,
@@ -245,7 +241,7 @@ fn start_admin(
     let state = AdminState { rooms, metrics, reload, connections, topics_page };
     let of_admin = (security, sources);
     runtime.spawn_boxed(async move {
-        crate::admin::serve_secured(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
+        crate::admin::serve(TcpListener::from_std(socket)?, state, of_admin, stopped(stopping)).await
     })
 }
 
@@ -312,7 +308,7 @@ async fn serve_clients(
         ),
     };
     let readers = spawn_boxed(api.manage_readers());
-    crate::net::serve_secured(sources, settings, stopping).await;
+    crate::net::serve(sources, settings, stopping).await;
     readers.abort();
     Ok(())
 }
@@ -456,7 +452,7 @@ fn tracer(node_id: u64) -> Option<&'static Tracer> {
     for (variable, reason) in ignored {
         tracing::warn!(variable, reason, "an OpenTelemetry variable is ignored");
     }
-    Some(Box::leak(Box::new(Tracer::start_with(settings, export, node_id))))
+    Some(Box::leak(Box::new(Tracer::start(settings, export, node_id))))
 }
 
 /// Completes when `stop` turns true.

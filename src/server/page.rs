@@ -18,12 +18,11 @@ const POLL: Duration = Duration::from_millis(200);
 
 /// Returns what the configuration says of records. Call it before the log is opened.
 pub(super) fn exposure(config: &Config, security: &Opened, data_dir: &Path) -> Arc<Exposure> {
-    let (added, settings) = (&config.settings.others.added, &security.settings);
     let has = |name| data_dir.join(name).exists();
     let is_new = !has("node.json") && !has("log");
     Arc::new(Exposure {
-        setting: added.page_records,
-        is_secured: security.is_on() || settings.protects(),
+        setting: config.settings.page_records,
+        is_secured: security.is_on() || security.settings.protects(),
         is_for_development: config.mode != Mode::Production && (is_new || has(DEVELOPMENT_FILE)),
     })
 }
@@ -37,7 +36,7 @@ pub(super) fn start(exposure: Arc<Exposure>, config: &Config, security: &Opened,
     {
         tracing::warn!(%error, "after a restart, the status page needs katomic.page.records to show records");
     }
-    let (own, size) = (security.admin.own.clone(), bytes(config.settings.others.added.page_commits_bytes));
+    let (own, size) = (security.admin.own.clone(), bytes(config.settings.page_commits_bytes));
     let mut was_on = false;
     let mut follow = move || {
         let is_on = log.read(|machine| exposure.audience(&own, machine.configs())) != Audience::Off;

@@ -252,7 +252,7 @@ impl Oracle {
             applied.effects.appended.iter().map(|appended| (appended.to, record(appended))).collect();
         let canon = Canon {
             term: applied.term.0,
-            crc: applied.entry.as_ref().map_or(0, |entry| crc32c::crc32c(&entry::concat(&entry::encode(entry)))),
+            crc: applied.entry.as_ref().map_or(0, |entry| crc32c::crc32c(&entry::encode(entry).concat())),
             appended: records.iter().map(|(_, record)| *record).collect(),
             outcome: applied.outcome.clone(),
             state: index.is_multiple_of(STATE_EVERY).then(|| crc32c::crc32c(&applied.machine.to_bytes())),

@@ -213,16 +213,12 @@ impl Machine {
         }
     }
 
-    /// Applies a blank or membership entry. A new term frees the data that only the previous leader could commit.
+    /// Applies a blank or membership entry. A new term frees the data that only the previous leader could commit,
+    /// and the effects name the hidden partitions that this releases.
     ///
     /// # Panics
     /// If entries come out of order.
-    pub fn apply_blank(&mut self, index: LogIndex, term: Term) {
-        self.apply_blank_with_effects(index, term);
-    }
-
-    /// Does what [`Machine::apply_blank`] does, and returns the hidden partitions that a new term releases.
-    pub(crate) fn apply_blank_with_effects(&mut self, index: LogIndex, term: Term) -> Effects {
+    pub fn apply_blank(&mut self, index: LogIndex, term: Term) -> Effects {
         self.advance(index, term);
         let mut effects = Effects::default();
         self.transactions.stages.extension.storage.drain_effects(&mut effects.stages);

@@ -282,13 +282,9 @@ impl Producers {
     }
 
     /// Returns the number of producers with state.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.by_id.len()
-    }
-
-    /// Returns whether no producer has state.
-    pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
     }
 
     /// Allocates a new producer id at epoch 0.

@@ -170,6 +170,7 @@ impl Topics {
     }
 
     /// Returns the number of topics.
+    #[cfg(test)]
     pub fn len(&self) -> usize {
         self.by_id.len()
     }

@@ -81,7 +81,7 @@ pub struct TransactionalId {
     pub last_used_ms: i64,
 }
 
-/// A transactional id with what its released type has no field for.
+/// A transactional id, with what a later state format adds to it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Known {
     pub(super) state: TransactionalId,
@@ -182,11 +182,6 @@ impl Transactions {
         self.by_producer_id.get(&producer_id).map(String::as_str)
     }
 
-    /// Returns every producer id that belongs or belonged to a transactional id, with that id.
-    pub fn owned_producer_ids(&self) -> impl Iterator<Item = (i64, &str)> {
-        self.by_producer_id.iter().map(|(id, owner)| (*id, owner.as_str()))
-    }
-
     /// Returns whether this is the current or previous producer id of a transactional id, and so must live as long as
     /// that id. Older producer ids, left behind by epoch overflow (every 6.5 s at 5,000 transactions/s), do expire.
     pub fn may_still_write(&self, producer_id: i64) -> bool {
@@ -211,6 +206,7 @@ impl Transactions {
     }
 
     /// Returns the open chunks of a stage.
+    #[cfg(test)]
     pub fn chunks(&self, stage_id: LogIndex) -> Option<&StageChunks> {
         self.chunks.get(&stage_id).map(|chunks| &**chunks)
     }

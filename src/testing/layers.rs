@@ -1,7 +1,6 @@
 //! Tests of the imports between files: the layers inside `log`, `segments` and `api`, and no cycle across folders.
 //!
-//! An import counts for the file that defines the item, also if it goes through a re-export. Tests, and the hidden
-//! aliases for released paths, are left out.
+//! An import counts for the file that defines the item, also if it goes through a re-export. Tests are left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,11 +12,9 @@ type Graph = BTreeMap<Module, BTreeMap<Module, BTreeSet<String>>>;
 
 /// Returns the tokens of a formatted file's production code, without comments and visibilities.
 fn tokens(text: &str) -> Vec<String> {
-    let (mut code, mut lines) = (String::new(), text.lines().peekable());
+    let (mut code, mut lines) = (String::new(), text.lines());
     while let Some(line) = lines.next() {
-        let is_alias = line.trim() == "#[doc(hidden)]"
-            && lines.peek().is_some_and(|next| next.contains("pub use ") || next.contains("pub mod "));
-        if line.trim() == "#[cfg(test)]" || is_alias {
+        if line.trim() == "#[cfg(test)]" {
             let indent = line.len() - line.trim_start().len();
             lines.find(|it| it.len() - it.trim_start().len() == indent && it.ends_with([';', '}', ',']));
         } else {

@@ -30,10 +30,6 @@ use crate::os::Instant;
 use crate::os::tasks::spawn_boxed;
 pub(crate) use collector::describe_metrics;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{RequestTrace as Trail, TraceAttributes as About};
-
 /// The points that a request passes, in order. Not every request reaches all of them. If a request has several entries,
 /// `Proposed` and `Appended` refer to the first and the others to the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,12 +174,7 @@ impl std::fmt::Debug for QueueFull {
 
 impl Tracer {
     /// Starts the sender task on this runtime. The metrics recorder must already be installed.
-    pub fn start(settings: TraceSettings, node_id: u64) -> Self {
-        Self::start_with(settings, ExportSettings::default(), node_id)
-    }
-
-    /// Starts as [`Tracer::start`] does, with request headers and resource attributes.
-    pub(crate) fn start_with(settings: TraceSettings, export: ExportSettings, node_id: u64) -> Self {
+    pub(crate) fn start(settings: TraceSettings, export: ExportSettings, node_id: u64) -> Self {
         let (queue, queued) = mpsc::channel(TRACES_QUEUED_MAX);
         let share = settings.share;
         spawn_boxed(collector::send(settings, export, node_id, queued));

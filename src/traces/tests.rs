@@ -110,7 +110,7 @@ fn an_invalid_traceparent_is_ignored() {
 async fn requests_are_sampled_at_the_configured_ratio() {
     let collector = crate::config::address::Address { host: "127.0.0.1".into(), port: 1 };
     let (path, service) = ("/".to_owned(), String::new());
-    let tracer = Tracer::start(TraceSettings { collector, path, service, share: 0.25 }, 1);
+    let tracer = Tracer::start(TraceSettings { collector, path, service, share: 0.25 }, Default::default(), 1);
     let chosen = (0..40_000).filter(|_| tracer.follow(Instant::now()).is_sampled()).count();
     // Eleven standard deviations to either side.
     assert!((9_000..11_000).contains(&chosen), "{chosen} of 40,000");

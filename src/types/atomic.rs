@@ -13,6 +13,7 @@ use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::PartitionId;
+use crate::types::encoding;
 
 /// The tag of the field. No KIP uses a tag this high.
 pub(crate) const TAG: i32 = 0x4b42;
@@ -139,11 +140,10 @@ pub(crate) struct WireRequest<'a> {
 impl<'a> WireRequest<'a> {
     /// Returns the tag and the content of the field, which has about this size.
     pub fn encode(&self, bytes: usize) -> (i32, Vec<u8>) {
-        let (tag, encoded) = match self.acks.0.is_empty() {
-            true => (TAG, postcard::to_extend(self, Vec::with_capacity(bytes))),
-            false => (ACKS_TAG, postcard::to_extend(&(self, &self.acks), Vec::with_capacity(bytes))),
-        };
-        (tag, encoded.expect("the request can be encoded into memory"))
+        match self.acks.0.is_empty() {
+            true => (TAG, encoding::appended(Vec::with_capacity(bytes), self)),
+            false => (ACKS_TAG, encoding::appended(Vec::with_capacity(bytes), &(self, &self.acks))),
+        }
     }
 
     pub fn decode(tag: i32, field: &'a [u8]) -> Option<Self> {

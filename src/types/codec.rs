@@ -11,10 +11,6 @@ use bytes::{Buf, Bytes};
 use super::RecordBatch;
 use super::record_batch::HEADER_BYTES;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::CodecChoice as Packing;
-
 const NONE: i16 = 0;
 const GZIP: i16 = 1;
 const SNAPPY: i16 = 2;

@@ -1,7 +1,6 @@
 //! Ids and numbers, each with its own type so that they cannot be mixed up.
 //!
-//! [`LogIndex`] counts Raft entries, [`Offset`] counts the records of one partition, and [`Position`] counts the bytes
-//! of one file.
+//! [`LogIndex`] counts Raft entries, and [`Offset`] counts the records of one partition.
 
 use std::fmt;
 
@@ -25,10 +24,6 @@ impl Term {
 /// The offset of a record within its partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Offset(pub i64);
-
-/// A byte position within one file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Position(pub u64);
 
 /// The number of a partition within its topic, from 0.
 pub type PartitionId = i32;

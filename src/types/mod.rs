@@ -8,6 +8,7 @@ pub(crate) mod atomic;
 pub mod checksum;
 pub mod codec;
 pub mod credential;
+pub(crate) mod encoding;
 #[cfg(test)]
 mod hostile;
 pub mod ids;
@@ -27,9 +28,7 @@ pub mod settings;
 pub(crate) mod trees;
 pub(crate) mod varint;
 
-pub use ids::{
-    ConnectionId, LogIndex, Now, Offset, PartitionId, Position, ProducerIdAndEpoch, Term, TopicId, TopicPartition,
-};
+pub use ids::{ConnectionId, LogIndex, Now, Offset, PartitionId, ProducerIdAndEpoch, Term, TopicId, TopicPartition};
 pub use keys::{BatchKeys, Key, SentKeys};
 pub use record_batch::RecordBatch;
 pub use refusal::Refusal;

@@ -146,7 +146,7 @@ mod tests {
             let values: Vec<_> =
                 map.pieces(1..4).flat_map(|(piece, value)| piece.map(move |_| value.copied())).collect();
             assert_eq!((&values[..], map.count()), (&array[1..4], array.iter().flatten().count() as u64));
-            assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&map).unwrap()), Ok(map));
+            assert_eq!(postcard::from_bytes(&crate::types::encoding::encoded(&map)), Ok(map));
         }
     }
 }

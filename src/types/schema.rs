@@ -9,8 +9,10 @@
 
 use crate::types::varint;
 
-/// The limits of one request. `config::limits` has their reasons.
+/// Elements of all arrays in one request. Kafka advises at most 200,000 partitions per cluster, and a decoded element
+/// takes up to ten times its encoded size. A request with more is malformed.
 pub(crate) const REQUEST_ELEMENTS_MAX: usize = 250_000;
+/// Tagged fields in one request. No known client sends unknown ones. A request with more is malformed.
 pub(crate) const REQUEST_TAGGED_FIELDS_MAX: usize = 10_000;
 /// The elements of one response, apart from numbers. It allows the metadata of Kafka's 200,000 partitions.
 const RESPONSE_ELEMENTS_MAX: usize = 500_000;

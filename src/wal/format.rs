@@ -84,6 +84,7 @@ pub const PAYLOAD_BYTES_MAX: usize = 160 << 20;
 pub const OPAQUE_BYTES_MAX: usize = 1024;
 
 /// Field table of the file header: (offset, bytes, name).
+#[cfg(test)]
 pub const FILE_FIELDS: &[(usize, usize, &str)] = &[
     (0, 8, "magic"),
     (8, 4, "version"),
@@ -110,6 +111,7 @@ pub const FILE_FIELDS: &[(usize, usize, &str)] = &[
 ];
 
 /// Field table of a frame's header: (offset, bytes, name).
+#[cfg(test)]
 pub const FRAME_FIELDS: &[(usize, usize, &str)] = &[
     (0, 4, "magic"),
     (4, 4, "len"),

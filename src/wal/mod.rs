@@ -59,7 +59,7 @@ mod spares;
 mod tests;
 mod writer;
 
-pub use dump::{Dump, DumpedFrame, dump};
+pub use dump::{Dump, dump};
 pub use format::{OPAQUE_BYTES_MAX, PAYLOAD_BYTES_MAX};
 pub(crate) use read_only::ReadOnlyWal;
 pub(crate) use replacement::{replacement_dir, settle_replacement};

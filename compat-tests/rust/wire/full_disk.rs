@@ -170,7 +170,8 @@ fn fill_in_turn(client: &mut Client, topics: &[TopicName], bytes: usize, count: 
 }
 
 fn free_mib(dir: &Path) -> u64 {
-    katomic::disk::Disk::free_bytes(&katomic::disk::RealDisk::default(), dir).unwrap() >> 20
+    let found = rustix::fs::statvfs(dir).unwrap();
+    (found.f_bavail * found.f_frsize) >> 20
 }
 
 #[test]

@@ -132,8 +132,10 @@ fn txn_offset_commit_validates_the_member_id_and_generation() {
     let (topic, group, mut client) = (broker.topic(1), group(), broker.connect());
     let producer = Producer::over(broker.connect(), &transactional_id());
     let mut stage = |client: &mut Client, group: &m::GroupId, generation: i32, member: &StrBytes| {
-        let request =
-            producer.offset_of(group, &topic, 7).with_generation_id(generation).with_member_id(member.clone());
+        let request = producer
+            .offset_of(group, &topic, 7)
+            .with_generation_id_or_member_epoch(generation)
+            .with_member_id(member.clone());
         client.ask(&request, 5).expect("an answer").topics[0].partitions[0].error_code
     };
     let (nobody, stranger) = (StrBytes::default(), text("stranger"));

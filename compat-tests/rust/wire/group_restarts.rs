@@ -67,7 +67,7 @@ impl Member {
         let request = txn_commit_of(&id, (producer.producer_id.0, producer.producer_epoch), &self.group, topic, 6)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance.clone())
-            .with_generation_id(self.epoch);
+            .with_generation_id_or_member_epoch(self.epoch);
         client.ask(&request, 5).expect("a response").topics[0].partitions[0].error_code
     }
 

@@ -70,7 +70,7 @@ impl Worker {
             return assert_eq!(answer.topics[0].partitions[0].error_code, 0);
         };
         let offsets = producer.offset_of(&self.group, &self.topic, self.position);
-        let offsets = offsets.with_generation_id(1).with_member_id(self.member.clone());
+        let offsets = offsets.with_generation_id_or_member_epoch(1).with_member_id(self.member.clone());
         assert_eq!(producer.commit_offsets(&offsets, 5), 0);
         let end = producer.end(true, 5);
         assert_eq!(end.error_code, 0);

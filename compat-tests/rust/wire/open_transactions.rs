@@ -182,7 +182,7 @@ fn a_produce_over_the_transaction_size_limit_gets_policy_violation() {
 pub fn stage_offset(producer: &mut Producer, of: (&m::GroupId, &m::TopicName), member: Option<&StrBytes>, offset: i64) {
     let request = producer
         .offset_of(of.0, of.1, offset)
-        .with_generation_id(if member.is_some() { 1 } else { -1 })
+        .with_generation_id_or_member_epoch(if member.is_some() { 1 } else { -1 })
         .with_member_id(member.cloned().unwrap_or_default());
     assert_eq!(producer.commit_offsets(&request, 5), 0);
 }

@@ -68,11 +68,10 @@ fn api_versions_with_an_invalid_client_software_name_gets_invalid_request() {
     }
 }
 
-/// Sends ApiVersions v5, which `kafka-protocol` cannot encode. Returns the error, and whether APIs are listed.
+/// Sends ApiVersions v5. Returns the error, and whether APIs are listed.
 fn ask_for_node(client: &mut Client, cluster_id: Option<&str>, node_id: i32) -> (Option<E>, bool) {
-    let cluster_id = cluster_id.map_or(vec![0], |id| [&[id.len() as u8 + 1], id.as_bytes()].concat());
-    client.send_raw(18, 5, &[b"\x05wire\x021", &cluster_id[..], &node_id.to_be_bytes(), &[0]].concat());
-    let response = ApiVersionsResponse::decode(&mut client.receive_raw().expect("an answer").1, 4).unwrap();
+    let request = crate::client::hello("wire").with_cluster_id(cluster_id.map(crate::requests::text));
+    let response = client.ask(&request.with_node_id(node_id), 5).expect("an answer");
     (E::try_from_code(response.error_code), !response.api_keys.is_empty())
 }
 

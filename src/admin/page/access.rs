@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::admin::auth::{OUTDATED, Visitor, unauthorized};
 use crate::admin::cluster::refused;
-use crate::config::settings::added::PAGE_RECORDS;
+use crate::config::settings::table::PAGE_RECORDS;
 use crate::sasl::counted::Purpose;
 use crate::sasl::scram::WRONG_PASSWORD;
 use crate::state::configs::Configs;

@@ -21,7 +21,7 @@ use crate::admin::limits::compute;
 use crate::config::cluster;
 use crate::config::limits::TOPIC_CONFIGS_MAX;
 use crate::config::settings::Settings;
-use crate::config::settings::added::NETWORK_OUT;
+use crate::config::settings::table::NETWORK_OUT;
 use crate::log::Log;
 use crate::state::command::{ConfigChange, ConfigResource, FeatureLevel};
 use crate::state::configs::Configs;

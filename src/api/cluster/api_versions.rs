@@ -14,23 +14,17 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
 use crate::api::catalog::CATALOG;
 use crate::api::connection::stuck_offsets::drops_brokers;
 use crate::api::errors::told;
-use crate::api::schema::share::{Known, known};
 use crate::api::view::id;
 use crate::api::{Api, Call, Close, Encoded, Malformed, Reply, encode};
 use crate::leader::request::software::Software;
-use crate::types::varint;
-
-/// The last version that `kafka-protocol` knows. The response of version 5 is the same.
-const DECODED_MAX: i16 = 4;
 
 /// The feature that advertises the consumer group protocol (KIP-848).
 const GROUP_VERSION: &str = "group.version";
@@ -44,16 +38,17 @@ const TRANSACTION_VERSION: &str = "transaction.version";
 /// # Errors
 /// If the request cannot be decoded.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
-    let (request, meant) = decode(&call)?;
-    let version = call.version.min(DECODED_MAX);
+    let (request, version) = (call.decode::<ApiVersionsRequest>("ApiVersions")?, call.version);
     let mut response = ApiVersionsResponse::default().with_api_keys(advertised());
     if call.version >= 3 {
         let (name, release) = (&request.client_software_name, &request.client_software_version);
-        if !is_software_word(name) || !is_software_word(release) || meant.cluster_id.is_some() != (meant.node_id != -1)
+        if !is_software_word(name)
+            || !is_software_word(release)
+            || request.cluster_id.is_some() != (request.node_id != -1)
         {
             return Ok(Reply::Now(refusal(ResponseError::InvalidRequest, version)));
         }
-        if meant.is_another_than(call.api) {
+        if means_another(&request, call.api) {
             // Java 4.4 would leave its coordinator's connection in the handshake until it is idle (KAFKA-19608).
             return Ok(Reply::Last(refusal(ResponseError::RebootstrapRequired, version), Close::Rebootstrap));
         }
@@ -85,35 +80,17 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     Ok(Reply::now(&response, version))
 }
 
-/// The cluster and the node that a client has dialled, if it names them.
-struct Meant {
-    cluster_id: Option<Bytes>,
-    node_id: i32,
-}
-
-impl Meant {
-    fn is_another_than(&self, api: &Api) -> bool {
-        let Some(cluster_id) = self.cluster_id.as_ref().filter(|_| !api.needs_login()) else { return false };
-        // A load balancer takes a proxy's clients to any node.
-        let is_other_node = || !api.settings.proxy && self.node_id != id(api.cluster.status().node_id).0;
-        cluster_id != api.settings.cluster_id.as_bytes() || is_other_node()
-    }
-}
-
-/// Decodes a request of any version. The schema check has passed.
-fn decode(call: &Call<'_>) -> Result<(ApiVersionsRequest, Meant), Malformed> {
-    let malformed = |reason: String| Malformed { api: "ApiVersions", version: call.version, reason };
-    let known = known(ApiKey::ApiVersions, call.version, &call.body);
-    let Known { version, mut body, mut newer } = known.ok_or_else(|| malformed("it is cut short".to_owned()))?;
-    let request = ApiVersionsRequest::decode(&mut body, version).map_err(|error| malformed(error.to_string()))?;
-    let length = varint::read(varint::INT_BYTES_MAX, || newer.try_get_u8().map_err(drop), || ()).unwrap_or(0);
-    let cluster_id = (length > 0).then(|| newer.split_to(newer.len().saturating_sub(size_of::<i32>())));
-    Ok((request, Meant { cluster_id, node_id: newer.try_get_i32().unwrap_or(-1) }))
+/// Returns whether the client names the cluster and the node that it has dialled, and has reached another.
+fn means_another(request: &ApiVersionsRequest, api: &Api) -> bool {
+    let Some(cluster_id) = request.cluster_id.as_deref().filter(|_| !api.needs_login()) else { return false };
+    // A load balancer takes a proxy's clients to any node.
+    let is_other_node = || !api.settings.proxy && request.node_id != id(api.cluster.status().node_id).0;
+    cluster_id.as_bytes() != api.settings.cluster_id.as_bytes() || is_other_node()
 }
 
 fn refusal(error: ResponseError, version: i16) -> Encoded {
     let response = ApiVersionsResponse::default().with_error_code(told(error, ApiKey::ApiVersions));
-    encode(&response, version.min(DECODED_MAX))
+    encode(&response, version)
 }
 
 /// Returns the response of a node that has no leader, for clients that then try another node.

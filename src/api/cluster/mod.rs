@@ -14,10 +14,6 @@ pub mod metadata;
 pub mod quorum;
 pub mod voters;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use super::view;
-
 use std::collections::BTreeSet;
 
 use kafka_protocol::error::ResponseError as E;

@@ -173,7 +173,6 @@ fn config_type(kind: SettingType) -> i8 {
         SettingType::Boolean => 1,
         SettingType::String => 2,
         SettingType::Int => 3,
-        SettingType::Short => 4,
         SettingType::Long => 5,
         SettingType::Double => 6,
         SettingType::List => 7,

@@ -93,7 +93,7 @@ impl Link {
             Some((node, term, upstream)) if (*node, *term) == (leader.node_id, status.term) => Some(upstream.clone()),
             Some(_) => None,
             None => {
-                let upstream = Upstream::open_over(route, leader, caller);
+                let upstream = Upstream::open(route, leader, caller);
                 state.upstream = Some((leader.node_id, status.term, upstream.clone()));
                 Some(upstream)
             }

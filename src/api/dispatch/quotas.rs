@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn throttle_time_is_patched_into_the_right_field_of_every_response_version() {
         use kafka_protocol::messages as m;
-        use kafka_protocol::protocol::{Encodable, Message, Request};
+        use kafka_protocol::protocol::{Encodable, Request};
 
         use crate::api::whole;
         let mut checked =
@@ -178,7 +178,7 @@ mod tests {
         macro_rules! check {
             ($($request:ident)*) => {$({
                 let row = APIS.iter().find(|row| row.key as i16 == m::$request::KEY).unwrap();
-                for version in row.served_from..=row.max.min(m::$request::VERSIONS.max) {
+                for version in row.served_from..=row.max {
                     let plain = <m::$request as Request>::Response::default();
                     let mut expected = BytesMut::from(&[0][..]);
                     if plain.clone().with_throttle_time_ms(7).encode(&mut expected, version).is_err() {

@@ -101,7 +101,7 @@ pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
     let as_replica = request.replica_id.0.max(request.replica_state.replica_id.0) >= 0;
     let version = call.version;
     let begun =
-        call.api.reader.sessions().begin_as(&call.caller.principal, session::params(&request, version), began.into());
+        call.api.reader.sessions().begin(&call.caller.principal, session::params(&request, version), began.into());
     let (session, mut partitions) = match begun {
         Ok(begun) => begun,
         Err(error) => {
@@ -218,7 +218,7 @@ async fn read(
 
 /// Returns the bounds of these partitions, and checks the offsets.
 fn look_up(api: &Api, partitions: &[FetchPartition]) -> Vec<PartitionRead> {
-    let mut all = api.reader.look_up_stable(partitions);
+    let mut all = api.reader.look_up(partitions);
     if let Some(at) = partitions.iter().position(|of| of.partition == offsets_topic::PARTITION) {
         let view = api.log.read(Machine::offsets_view);
         all[at] = crate::read::offsets_topic::look_up(view.as_ref(), &partitions[at], false);
@@ -360,7 +360,7 @@ fn respond(
     };
     let mut answers: Vec<PartitionAnswer> = partitions.iter().map(answer_one).collect();
     let requested = partitions.into_iter().map(|requested| (requested.named, requested.wanted));
-    let session_id = match sessions.answer_as(
+    let session_id = match sessions.answer(
         (&principal, session, watched),
         requested,
         &mut answers,

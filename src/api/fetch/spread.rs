@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::api::connection::reading::{Reading, State, Target};
 use crate::api::connection::throttle::fetch_bytes_max;
 use crate::api::{Api, Call};
-use crate::config::settings::added::READS_SPREAD;
+use crate::config::settings::table::READS_SPREAD;
 use crate::egress::ReadReport;
 use crate::log::LogStatus;
 use crate::state::command::FeatureLevel;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use super::{follower, spread};
 use crate::api::Api;
 use crate::api::connection::reading::Reading;
-use crate::config::settings::added::NETWORK_OUT;
+use crate::config::settings::table::NETWORK_OUT;
 use crate::egress::TICK;
 use crate::types::Term;
 

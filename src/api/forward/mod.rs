@@ -11,10 +11,6 @@
 
 pub mod proxy;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use super::upstream;
-
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,7 +21,7 @@ use kafka_protocol::messages::ApiKey;
 use super::cluster::metadata;
 use super::connection::link;
 use super::reply::finished;
-use super::{Api, ApiRow, Call, Caller, Close, Frame, Reply};
+use super::{Api, ApiRow, Call, Caller, Close, Frame, Reply, upstream};
 use crate::log::Member;
 use crate::types::Refusal;
 
@@ -58,8 +54,7 @@ pub fn to_leader(api: &Api, caller: &Arc<Caller>, row: &'static ApiRow, frame: &
     Some(Reply::later(async move {
         let until = Instant::now() + leader_wait;
         while let Some(leader) = awaited_leader(&api, until).await {
-            match upstream::forward_over(api.peer_route(), &leader, &caller, frame.bytes.clone(), frame.correlation_id)
-                .await
+            match upstream::forward(api.peer_route(), &leader, &caller, frame.bytes.clone(), frame.correlation_id).await
             {
                 Ok(mut answer) => {
                     // This node writes its own response header, so drop the tagged fields of the leader's.

@@ -4,7 +4,3 @@ pub mod admin;
 pub mod classic;
 pub mod consumer;
 pub mod offsets;
-
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use admin::{delete, delete_offsets, describe, list};

@@ -10,7 +10,7 @@ use crate::api::Call;
 use crate::api::resources::registry::is_on;
 use crate::api::rules::access::Access;
 use crate::api::rules::subjects::registry_authorization;
-use crate::config::settings::added::REGISTRY_PROTECTED;
+use crate::config::settings::table::REGISTRY_PROTECTED;
 use crate::state::Machine;
 use crate::state::topics::Topic;
 use crate::types::RecordBatch;

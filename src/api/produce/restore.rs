@@ -20,6 +20,7 @@ use crate::state::arrivals::FOREIGN_EPOCH_MAX;
 use crate::state::command::{Batch, FeatureLevel, Trim};
 use crate::state::link::{CopiedRecords, GAP_OFFSETS_MAX, LinkAction, LinkChange};
 use crate::types::acl::Operation;
+use crate::types::encoding;
 use crate::types::records::reader::take_batch;
 use crate::types::restore::{Answer, RestoreState, Step, TAG};
 use crate::types::settings::BATCH_BYTES_MAX;
@@ -123,6 +124,6 @@ fn refused(Rejected { error, message, .. }: Rejected) -> Answer {
 }
 
 fn respond(answer: &Answer, version: i16) -> Encoded {
-    let field = postcard::to_stdvec(answer).expect("the response can be encoded into memory");
+    let field = encoding::encoded(answer);
     encode(&ProduceResponse::default().with_unknown_tagged_field(TAG, field.into()), version)
 }

@@ -10,14 +10,13 @@ use crate::types::{TopicId, TopicPartition};
 
 /// Answers ShareAcknowledge when its entry is applied.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
-    let (request, newer) =
-        super::decode::<ShareAcknowledgeRequest>(&call, ApiKey::ShareAcknowledge, "ShareAcknowledge")?;
+    let request: ShareAcknowledgeRequest = call.decode("ShareAcknowledge")?;
     let mut exchange = Exchange::new(&call, ApiKey::ShareAcknowledge);
     let key = match exchange.session_key(request.group_id.as_ref(), request.member_id.as_ref()) {
         Ok(key) => key,
         Err(fault) => return Ok(Reply::Now(exchange.fail(fault))),
     };
-    let (epoch, may_renew) = (request.share_session_epoch, matches!(newer[..], [1..=u8::MAX]));
+    let (epoch, may_renew) = (request.share_session_epoch, request.is_renew_ack);
     call.api.log.read(|machine| {
         for (topic, part) in request.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)))
         {

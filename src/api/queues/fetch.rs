@@ -32,8 +32,8 @@ const RECORD_LIMIT: u8 = 1;
 
 /// Answers ShareFetch.
 pub fn handle(call: Call<'_>) -> Result<Reply, Malformed> {
-    let (request, newer) = super::decode::<ShareFetchRequest>(&call, ApiKey::ShareFetch, "ShareFetch")?;
-    let (mode, is_renewal) = if let [mode, renews] = newer[..] { (mode, renews != 0) } else { (0, false) };
+    let request: ShareFetchRequest = call.decode("ShareFetch")?;
+    let (mode, is_renewal) = (request.share_acquire_mode.cast_unsigned(), request.is_renew_ack);
     let mut exchange = Exchange::new(&call, ApiKey::ShareFetch);
     let key = exchange.session_key(request.group_id.as_ref(), request.member_id.as_ref());
     let key = match key.and_then(|key| check(&request, mode, is_renewal).map(|()| key)) {

@@ -8,26 +8,15 @@ pub(super) mod offsets;
 mod records;
 pub(super) mod resets;
 
-use bytes::{BufMut, Bytes};
-use kafka_protocol::messages::ApiKey;
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use bytes::BufMut;
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
+use super::errors;
 use super::pieces::Pieces;
 use super::reply::wire;
-use super::schema::share;
-use super::{Call, Malformed, errors};
 use crate::state::topics::Topics;
 use crate::types::{Refusal, TopicId};
-
-/// Decodes a request of any version. Also returns the fields that its type lacks.
-fn decode<R: Decodable>(call: &Call<'_>, key: ApiKey, api: &'static str) -> Result<(R, Bytes), Malformed> {
-    let malformed = |reason: String| Malformed { api, version: call.version, reason };
-    let mut known = share::known(key, call.version, &call.body).ok_or_else(|| malformed("cut short".into()))?;
-    let request =
-        R::decode(&mut known.body, known.version).map_err(|error| malformed(error.to_string().trim().into()))?;
-    Ok((request, known.newer))
-}
 
 fn public_id(topics: &Topics, own: TopicId) -> Uuid {
     Uuid::from_bytes(topics.public_id(own).0)

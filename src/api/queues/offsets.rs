@@ -3,17 +3,23 @@
 //! It needs Describe on the group and on each topic. As in Kafka, an unknown group, topic or queue is no error, and has
 //! the start offset −1. A tagged field asks for more (`types/queue_details.rs`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::BufMut;
+use bytes::Bytes;
 use kafka_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup as Asked;
-use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest};
+use kafka_protocol::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup as GroupResult, DescribeShareGroupOffsetsResponsePartition as QueueResult,
+    DescribeShareGroupOffsetsResponseTopic as TopicResult,
+};
+use kafka_protocol::messages::{
+    ApiKey, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, TopicName,
+};
+use kafka_protocol::protocol::StrBytes;
 use serde::Serialize;
 
-use crate::api::pieces::Pieces;
 use crate::api::rules::access::Access;
-use crate::api::{Call, Malformed, Reply, errors};
+use crate::api::{Call, Malformed, Reply, encode, errors};
 use crate::leader::request::Response;
 use crate::leader::request::queues::{DescribedShareGroup, QueueRequest, QueueResponse};
 use crate::state::Machine;
@@ -24,12 +30,10 @@ use crate::types::queue_details::{GroupDetails, QueueDetails, TAG};
 use crate::types::{PartitionId, Refusal, TopicId, TopicPartition};
 
 const API: ApiKey = ApiKey::DescribeShareGroupOffsets;
-/// The first version with the lag.
-const LAG: i16 = 1;
 
 /// Answers DescribeShareGroupOffsets.
 pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
-    let (mut request, _) = super::decode::<DescribeShareGroupOffsetsRequest>(&call, API, "DescribeShareGroupOffsets")?;
+    let mut request: DescribeShareGroupOffsetsRequest = call.decode("DescribeShareGroupOffsets")?;
     let (version, caller, log, access) =
         (call.version, Arc::clone(call.caller), call.api.log.clone(), call.access(API));
     let mut seen = BTreeSet::new();
@@ -42,20 +46,17 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
             _ => return None,
         };
         let cluster_id = request.unknown_tagged_fields.contains_key(&TAG).then(|| log.cluster_id());
-        let mut out = Pieces::new(true);
-        out.head.put_i32(0); // throttle time
-        out.array(request.groups.iter().zip(&found), |out, (asked, led)| {
+        let groups = request.groups.iter().zip(&found).map(|(asked, led)| {
             let denied = access.as_ref().and_then(|it| it.denies(Describe, (ResourceType::Group, &asked.group_id)));
             let refusal = refusal.or(asked.group_id.is_empty().then_some(Refusal::InvalidGroupId));
             let code = denied.or_else(|| Some(errors::code(refusal?, API, version, &caller)));
             log.read(|machine| {
                 let stored = machine.share_groups().entry(&asked.group_id).map(|it| &**it).filter(|_| code.is_none());
                 let (access, cluster_id) = (access.as_ref(), cluster_id.as_deref());
-                Group { machine, access, version, cluster_id, stored, led: led.as_ref() }.encode(out, asked, code);
-            });
+                Group { machine, access, cluster_id, stored, led: led.as_ref() }.result(asked, code)
+            })
         });
-        out.no_tagged_fields();
-        Some(out.finish())
+        Some(encode(&DescribeShareGroupOffsetsResponse::default().with_groups(groups.collect()), version))
     }))
 }
 
@@ -63,7 +64,6 @@ pub fn describe(call: Call<'_>) -> Result<Reply, Malformed> {
 struct Group<'a> {
     machine: &'a Machine,
     access: Option<&'a Access>,
-    version: i16,
     /// Present if details were asked for.
     cluster_id: Option<&'a str>,
     stored: Option<&'a ShareGroup>,
@@ -71,37 +71,37 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    fn encode(&self, out: &mut Pieces, asked: &Asked, code: Option<i16>) {
+    fn result(&self, asked: &Asked, code: Option<i16>) -> GroupResult {
         let topics = match asked.topics.as_ref().filter(|_| code.is_none()) {
             Some(named) => named.iter().map(|it| (it.topic_name.as_str(), it.partitions.clone())).collect(),
             None => self.all_topics(),
         };
-        out.string(&asked.group_id);
-        out.array(topics.iter(), |out, (name, partitions)| {
+        let results = topics.iter().map(|(name, partitions)| {
             let denied = self.access.and_then(|access| access.denies(Describe, (ResourceType::Topic, name)));
             let id =
                 self.machine.topics().named(name).filter(|_| denied.is_none()).map_or(TopicId::default(), |it| it.id);
-            out.string(name);
-            out.head.put_slice(&self.machine.topics().public_id(id).0);
-            out.array(partitions.iter(), |out, at| {
-                self.encode_queue(out, TopicPartition { topic: id, partition: *at }, denied)
-            });
-            out.no_tagged_fields();
+            let queues = partitions.iter().map(|at| self.queue(TopicPartition { topic: id, partition: *at }, denied));
+            TopicResult::default()
+                .with_topic_name(TopicName(StrBytes::from_string((*name).to_owned())))
+                .with_topic_id(super::public_id(self.machine.topics(), id))
+                .with_partitions(queues.collect())
         });
-        super::put_error(out, code.unwrap_or(0));
         let letters_wait = self.led.and_then(|led| led.letters_wait).map(str::to_owned);
         let compacted = topics.iter().filter(|(name, _)| {
             self.machine.topics().named(name).is_some_and(|topic| topic.settings.compact) && self.sees(name)
         });
-        put_details(
-            out,
-            self.stored.zip(self.cluster_id).map(|(it, id)| GroupDetails {
-                epoch: it.epoch.text(id),
-                is_atomic: it.is_atomic(),
-                letters_wait,
-                compacted_topics: compacted.map(|(name, _)| (*name).to_owned()).collect(),
-            }),
-        );
+        let details = self.stored.zip(self.cluster_id).map(|(it, id)| GroupDetails {
+            epoch: it.epoch.text(id),
+            is_atomic: it.is_atomic(),
+            letters_wait,
+            compacted_topics: compacted.map(|(name, _)| (*name).to_owned()).collect(),
+        });
+        GroupResult::default()
+            .with_group_id(asked.group_id.clone())
+            .with_topics(results.collect())
+            .with_error_code(code.unwrap_or(0))
+            .with_error_message(code.and_then(errors::reason))
+            .with_unknown_tagged_fields(tagged(details))
     }
 
     fn sees(&self, topic: &str) -> bool {
@@ -118,7 +118,7 @@ impl Group<'_> {
         topics.collect()
     }
 
-    fn encode_queue(&self, out: &mut Pieces, of: TopicPartition, denied: Option<i16>) {
+    fn queue(&self, of: TopicPartition, denied: Option<i16>) -> QueueResult {
         let queue = self.stored.and_then(|group| group.queue(of));
         let holds = self.led.and_then(|led| led.holds.get(&of)).copied().unwrap_or_default();
         let details = queue.map(|queue| QueueDetails {
@@ -127,21 +127,18 @@ impl Group<'_> {
             backing_off: holds.backing_off,
             owed: queue.owed.count(),
         });
-        out.head.put_i32(of.partition);
-        out.head.put_i64(queue.map_or(-1, |queue| queue.start));
-        out.head.put_i32(queue.and(self.machine.applied()).map_or(0, |(_, term)| term.leader_epoch()));
-        if self.version >= LAG {
-            out.head.put_i64(details.map_or(-1, |details| details.lag as i64));
-        }
-        super::put_error(out, denied.unwrap_or(0));
-        put_details(out, self.cluster_id.and(details));
+        QueueResult::default()
+            .with_partition_index(of.partition)
+            .with_start_offset(queue.map_or(-1, |queue| queue.start))
+            .with_leader_epoch(queue.and(self.machine.applied()).map_or(0, |(_, term)| term.leader_epoch()))
+            .with_lag(details.map_or(-1, |details| details.lag as i64))
+            .with_error_code(denied.unwrap_or(0))
+            .with_error_message(denied.and_then(errors::reason))
+            .with_unknown_tagged_fields(tagged(self.cluster_id.and(details)))
     }
 }
 
-/// Writes the tagged fields of a struct.
-fn put_details(out: &mut Pieces, details: Option<impl Serialize>) {
-    let Some(details) = details else { return out.no_tagged_fields() };
-    let json = serde_json::to_vec(&details).expect("the details can be encoded into memory");
-    [1, TAG as u32, json.len() as u32].into_iter().for_each(|number| out.varint(number));
-    out.head.put_slice(&json);
+fn tagged(details: Option<impl Serialize>) -> BTreeMap<i32, Bytes> {
+    let json = |details| serde_json::to_vec(&details).expect("the details can be encoded into memory");
+    details.map_or_default(|details| [(TAG, json(details).into())].into())
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::settings::added::{REGISTRY_ADDR, REGISTRY_PROTECTED};
+use crate::config::settings::table::{REGISTRY_ADDR, REGISTRY_PROTECTED};
 use crate::state::Machine;
 use crate::types::restore::RESTORE_STATE;
 

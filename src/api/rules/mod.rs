@@ -4,8 +4,8 @@
 //! them from the request, and adds their errors to the handler's response. Names are checked before they are looked
 //! up, so a denial does not reveal whether the resource exists.
 //!
-//! Produce and Fetch ask [`Access`] in their handlers, so that their records are not decoded twice. So do the APIs of
-//! share groups that have versions which `kafka-protocol` lacks.
+//! Produce and Fetch ask [`Access`] in their handlers, so that their records are not decoded twice. So do ShareFetch,
+//! ShareAcknowledge and DescribeShareGroupOffsets.
 
 pub(super) mod access;
 pub(super) mod cluster;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::access::{Access, THE_CLUSTER};
 use crate::api::{Api, Caller};
-use crate::config::settings::added::REGISTRY_AUTHORIZATION;
+use crate::config::settings::table::REGISTRY_AUTHORIZATION;
 use crate::state::Machine;
 use crate::types::acl::{ANONYMOUS, Operation, ResourceType};
 

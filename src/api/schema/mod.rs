@@ -3,8 +3,4 @@
 pub mod requests;
 pub(super) mod share;
 
-pub use crate::types::schema::{Field, Kind, Schema, SchemaError, all, between, check_header, since, until};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{Schema as Shape, SchemaError as Misshapen};
+pub use crate::types::schema::{Field, Kind, Schema, all, between, check_header, since, until};

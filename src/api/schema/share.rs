@@ -1,10 +1,6 @@
-//! The schemas of the requests of share groups, and the versions of them and of ApiVersions that `kafka-protocol`
-//! cannot decode.
-//!
-//! Its next release can, but released signatures expose the types of this one.
+//! The schemas of the requests of share groups.
 
 use bytes::{Buf, Bytes};
-use kafka_protocol::messages::ApiKey;
 
 use super::Kind::{I8, I32, I64, Plain, Str, Structs, Uuid};
 use super::{Field, Schema, all, since};
@@ -54,30 +50,6 @@ pub(crate) static ALTER_SHARE_GROUP_OFFSETS: Schema =
 /// Key 92.
 pub(crate) static DELETE_SHARE_GROUP_OFFSETS: Schema = flexible(&[all(Str), all(Structs(&[all(Str)]))]);
 
-/// A request body in the latest version that `kafka-protocol` knows.
-pub(in crate::api) struct Known {
-    pub version: i16,
-    pub body: Bytes,
-    /// The fields that were cut out for that: ShareAcquireMode, which only ShareFetch has, and IsRenewAck. Of
-    /// ApiVersions, they are ClusterId and NodeId.
-    pub newer: Bytes,
-}
-
-/// Converts a body that has passed its schema check.
-pub(in crate::api) fn known(key: ApiKey, version: i16, body: &Bytes) -> Option<Known> {
-    let unchanged = |version| Some(Known { version, body: body.clone(), newer: Bytes::new() });
-    let (numbers, newer_bytes) = match (key, version) {
-        (ApiKey::ShareFetch, 2) => (6, 2),
-        (ApiKey::ShareAcknowledge, 2) => (1, 1),
-        (ApiKey::ApiVersions, 5) => (0, behind_strings(body, 3)? + 4 - behind_ids(body)?),
-        (ApiKey::DescribeShareGroupOffsets, 1) => return unchanged(0),
-        _ => return unchanged(version),
-    };
-    let at = behind_ids(body)? + 4 * numbers;
-    let without = [body.get(..at)?, body.get(at + newer_bytes..)?].concat();
-    Some(Known { version: version - 1, body: without.into(), newer: body.slice(at..at + newer_bytes) })
-}
-
 /// Returns the frame of a ShareFetch with a MaxRecords of 0. `body` is the end of `frame`.
 pub(in crate::api) fn without_records(frame: &[u8], body: &[u8]) -> Option<Bytes> {
     // The session's epoch, MaxWaitMs, MinBytes and MaxBytes come first.
@@ -86,14 +58,10 @@ pub(in crate::api) fn without_records(frame: &[u8], body: &[u8]) -> Option<Bytes
     Some(frame.into())
 }
 
-/// Returns the position behind the group id and the member id, or behind the software's name and version.
+/// Returns the position behind the group id and the member id.
 fn behind_ids(body: &[u8]) -> Option<usize> {
-    behind_strings(body, 2)
-}
-
-fn behind_strings(body: &[u8], count: usize) -> Option<usize> {
     let mut rest = body;
-    for _ in 0..count {
+    for _ in 0..2 {
         let length = varint::read(varint::INT_BYTES_MAX, || rest.try_get_u8().map_err(drop), || ()).ok()?;
         rest = rest.get(length.saturating_sub(1) as usize..)?;
     }

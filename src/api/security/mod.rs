@@ -53,7 +53,7 @@ impl Call<'_> {
             }))),
             _ => None,
         };
-        let fits = |change: &SecurityChange| postcard::to_stdvec(change).is_ok_and(|all| all.len() <= CHANGE_BYTES_MAX);
+        let fits = |change: &SecurityChange| postcard::to_vec(change).is_ok_and(|all| all.len() <= CHANGE_BYTES_MAX);
         match (self.leadership_refusal(), change) {
             (Some(refusal), _) => Call::answer_of(refused(refusal), respond),
             (None, None) => answered(respond(Response::Done).ok_or(Close::Internal)),

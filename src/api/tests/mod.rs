@@ -11,8 +11,9 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 
 use super::catalog::CATALOG;
 use super::frame::decode_header;
-use super::schema::{Field, Kind, Schema, SchemaError};
+use super::schema::{Field, Kind, Schema};
 use super::*;
+use crate::types::schema::SchemaError;
 
 /// Builds a request from a schema, with two elements in every array and an unknown tagged field in every struct.
 fn sample(shape: &Schema, version: i16) -> BytesMut {
@@ -72,11 +73,6 @@ fn round_trip<R: Decodable + Encodable>(bytes: &Bytes, version: i16) -> Option<(
 }
 
 fn round_trip_of(key: ApiKey, bytes: &Bytes, version: i16) -> Option<(Bytes, usize)> {
-    let known = crate::api::schema::share::known(key, version, bytes)?;
-    if known.version < version {
-        let (again, left) = round_trip_of(key, &known.body, known.version)?;
-        return Some((if again == known.body { bytes.clone() } else { again }, left));
-    }
     match key {
         ApiKey::Produce => round_trip::<m::ProduceRequest>(bytes, version),
         ApiKey::Fetch => round_trip::<m::FetchRequest>(bytes, version),
@@ -189,7 +185,7 @@ fn a_request_truncated_at_any_byte_fails_the_schema_check() {
 fn stray_bytes_behind_a_request_are_ignored_as_kafka_does() {
     // What librdkafka 2.16 sends as Metadata v13 for all topics: a null array in one byte of the four it had reserved.
     let body = Bytes::from_static(&[0, 0, 0, 0, 1, 0, 0]);
-    assert_eq!(shapes::METADATA.check(13, &body), Ok(()));
+    assert_eq!(schema::requests::METADATA.check(13, &body), Ok(()));
     let mut left = body;
     let request = m::MetadataRequest::decode(&mut left, 13).expect("decodes");
     assert!(request.topics.is_none(), "all topics");
@@ -199,24 +195,24 @@ fn stray_bytes_behind_a_request_are_ignored_as_kafka_does() {
 fn an_array_length_beyond_the_request_size_is_refused_before_allocating() {
     let mut request = BytesMut::new();
     request.put_i32(i32::MAX); // Metadata v0: two thousand million topics
-    assert_eq!(shapes::METADATA.check(0, &request), Err(SchemaError::Array(i32::MAX as u64, 0)));
+    assert_eq!(schema::requests::METADATA.check(0, &request), Err(SchemaError::Array(i32::MAX as u64, 0)));
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f, 1, 1];
-    assert_eq!(shapes::METADATA.check(12, &compact), Err(SchemaError::Array(u64::from(u32::MAX - 1), 2)));
-    assert_eq!(shapes::METADATA.check(0, &(-2i32).to_be_bytes()), Err(SchemaError::Negative(-2)));
-    assert_eq!(shapes::METADATA.check(12, &[0xff; 6]), Err(SchemaError::Varint));
+    assert_eq!(schema::requests::METADATA.check(12, &compact), Err(SchemaError::Array(u64::from(u32::MAX - 1), 2)));
+    assert_eq!(schema::requests::METADATA.check(0, &(-2i32).to_be_bytes()), Err(SchemaError::Negative(-2)));
+    assert_eq!(schema::requests::METADATA.check(12, &[0xff; 6]), Err(SchemaError::Varint));
 }
 
 #[test]
 fn elements_and_tagged_fields_of_a_request_are_bounded() {
-    use crate::config::limits::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
+    use crate::types::schema::{REQUEST_ELEMENTS_MAX, REQUEST_TAGGED_FIELDS_MAX};
     let metadata = |topics: usize| {
         let mut request = BytesMut::new();
         request.put_i32(topics as i32);
         request.put_bytes(0, 2 * topics);
         request
     };
-    assert_eq!(shapes::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX)), Ok(()));
-    assert_eq!(shapes::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX + 1)), Err(SchemaError::Elements));
+    assert_eq!(schema::requests::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX)), Ok(()));
+    assert_eq!(schema::requests::METADATA.check(0, &metadata(REQUEST_ELEMENTS_MAX + 1)), Err(SchemaError::Elements));
     let mut tagged = BytesMut::from(&[0u8, 1, 1][..]);
     let mut count = REQUEST_TAGGED_FIELDS_MAX + 1;
     while count >= 0x80 {
@@ -225,7 +221,7 @@ fn elements_and_tagged_fields_of_a_request_are_bounded() {
     }
     tagged.put_u8(count as u8);
     tagged.put_bytes(0, 2 * (REQUEST_TAGGED_FIELDS_MAX + 1));
-    assert_eq!(shapes::METADATA.check(12, &tagged), Err(SchemaError::Elements));
+    assert_eq!(schema::requests::METADATA.check(12, &tagged), Err(SchemaError::Elements));
 }
 
 #[test]
@@ -233,7 +229,7 @@ fn a_request_string_over_kafkas_length_limit_is_refused() {
     let mut request = BytesMut::new();
     request.put_slice(&[0x81, 0x80, 0x02]); // 32,768 bytes
     request.put_bytes(b'x', 32_768);
-    assert_eq!(shapes::API_VERSIONS.check(3, &request), Err(SchemaError::String(32_768)));
+    assert_eq!(schema::requests::API_VERSIONS.check(3, &request), Err(SchemaError::String(32_768)));
 }
 
 #[test]
@@ -270,7 +266,7 @@ fn unknown_api_keys_and_versions_fail_frame_parsing_except_for_api_versions() {
 
 #[test]
 fn an_unknown_version_of_api_versions_gets_only_that_apis_range_in_version_0() {
-    let Reply::Now(encoded) = handshake::unsupported() else { panic!("at once") };
+    let Reply::Now(encoded) = cluster::api_versions::unsupported() else { panic!("at once") };
     let mut body = crate::api::whole(&encoded);
     let response = m::ApiVersionsResponse::decode(&mut body, 0).unwrap();
     assert!(body.is_empty());
@@ -283,7 +279,7 @@ fn an_unknown_version_of_api_versions_gets_only_that_apis_range_in_version_0() {
 
 #[test]
 fn a_header_with_more_tagged_fields_than_a_request_may_have_is_refused_before_it_is_decoded() {
-    use crate::config::limits::REQUEST_TAGGED_FIELDS_MAX;
+    use crate::types::schema::REQUEST_TAGGED_FIELDS_MAX;
     let spec = CATALOG.iter().find(|spec| spec.key == ApiKey::Metadata).unwrap();
     let frame = |fields: usize| {
         let mut frame = BytesMut::from(&b"\0\x03\0\x0c\0\0\0\x07\0\x02me"[..]);
@@ -305,12 +301,12 @@ fn a_header_with_more_tagged_fields_than_a_request_may_have_is_refused_before_it
 #[test]
 fn a_truncated_request_header_is_refused() {
     let whole = b"\0\x03\0\x0c\0\0\0\x07\0\x02me\x01\x05\x01x";
-    assert_eq!(shape::check_header(2, whole), Ok(&b""[..]));
-    assert_eq!(shape::check_header(1, whole), Ok(&b"\x01\x05\x01x"[..]));
+    assert_eq!(schema::check_header(2, whole), Ok(&b""[..]));
+    assert_eq!(schema::check_header(1, whole), Ok(&b"\x01\x05\x01x"[..]));
     for cut in 0..whole.len() {
-        assert!(shape::check_header(2, &whole[..cut]).is_err(), "cut at {cut}");
+        assert!(schema::check_header(2, &whole[..cut]).is_err(), "cut at {cut}");
     }
-    assert_eq!(shape::check_header(1, b"\0\x03\0\0\0\0\0\x07\xff\xfe"), Err(SchemaError::Negative(-2)));
+    assert_eq!(schema::check_header(1, b"\0\x03\0\0\0\0\0\x07\xff\xfe"), Err(SchemaError::Negative(-2)));
 }
 
 fn put_varint(out: &mut BytesMut, mut value: usize) {

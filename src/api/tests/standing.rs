@@ -67,7 +67,8 @@ pub(in crate::api) async fn node(settings: ApiSettings) -> Api {
         let options = LogOptions::new(PathBuf::from("/data"), me, Default::default());
         let reader = Reader::new(segments.clone(), 10);
         let waiting = reader.clone();
-        let wake: crate::log::raft::state_machine::Wake = Arc::new(move |partitions: &[_]| waiting.wake(partitions));
+        let wake: crate::log::sequencer::state_machine::Wake =
+            Arc::new(move |partitions: &[_]| waiting.wake(partitions));
         let log = Log::open(options, disk, segments, checkpoint, wake).unwrap();
         Api::new(log, reader, settings)
     };

@@ -226,7 +226,7 @@ impl Lookup {
     /// Returns the field [`TOPIC_ID_TAG`].
     fn topic_id(&self, name: &str) -> bytes::Bytes {
         let id = self.still_true(self.api.log.read(|machine| machine.topics().named(name).map(|topic| topic.id)));
-        id.ok().and_then(|id| postcard::to_stdvec(&id).ok()).unwrap_or_default().into()
+        id.ok().and_then(|id| postcard::to_vec(&id).ok()).unwrap_or_default().into()
     }
 
     fn end_of_epoch(&self, topic: &str, part: &OffsetForLeaderPartition) -> Result<Option<(i32, Offset)>, E> {

@@ -332,7 +332,7 @@ pub fn commit_offsets(call: Call<'_>) -> Result<Reply, Malformed> {
         producer: id_and_epoch(request.producer_id, request.producer_epoch),
         member: MemberRef {
             group: arc(&request.group_id),
-            generation: request.generation_id,
+            generation: request.generation_id_or_member_epoch,
             member_id: arc(&request.member_id),
             instance_id: request.group_instance_id.as_deref().map(arc),
         },

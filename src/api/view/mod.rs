@@ -21,10 +21,6 @@ use parking_lot::Mutex;
 use crate::log::{Log, LogStatus, Member};
 use crate::types::{LogIndex, Refusal, Term};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::PartitionRole as Standing;
-
 /// How long all voters, even a dead one, stay in the broker list after a leader change. When a broker leaves the list,
 /// librdkafka detaches its partitions at once and takes a second to assign their leader, even if the same response
 /// names it.

@@ -1,7 +1,4 @@
 //! Connects the Kafka client with the flags of the command line, and finds the leader of a Katomic cluster.
-//!
-//! Most commands only print an error, so they get it as text. The `pub` methods of [`Client`] must keep that form: a
-//! program reaches them through [`offsets`].
 
 pub(super) mod session;
 pub(super) mod topics;
@@ -12,8 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{FindCoordinatorRequest, ListOffsetsRequest, MetadataResponse};
-use kafka_protocol::protocol::Request;
+use kafka_protocol::messages::{FindCoordinatorRequest, ListOffsetsRequest};
 
 use super::output::warn;
 pub(super) use crate::client::{Client, Sent, refusal, text, topic_name};
@@ -51,11 +47,7 @@ impl Client {
     ///
     /// # Errors
     /// If none responds. The message is about the last one.
-    pub fn connect(bootstrap: &str) -> Result<Self, String> {
-        Ok(Self::connect_with_flags(bootstrap)?)
-    }
-
-    fn connect_with_flags(bootstrap: &str) -> Result<Self, Error> {
+    pub fn connect(bootstrap: &str) -> Result<Self, Error> {
         let (credentials, advice) = (super::login::get().credentials()?, ("--tls", "--tls or --user"));
         let options = Options {
             name: crate::types::COMMAND_SOFTWARE,
@@ -65,38 +57,6 @@ impl Client {
             advice,
         };
         Self::connect_with(bootstrap, &Arc::new(options))
-    }
-
-    /// Sends a request in the highest version up to `newest` that the broker supports, and waits for the response.
-    ///
-    /// # Errors
-    /// If the broker does not support the API, closes the connection, or sends a malformed response.
-    pub fn request<R: Request>(&mut self, request: &R, newest: i16) -> Result<R::Response, String> {
-        Ok(self.ask(request, newest)?)
-    }
-
-    /// Sends a request without waiting. Responses must be received in the same order.
-    ///
-    /// # Errors
-    /// If the broker does not support the API, or has closed the connection.
-    pub fn send<R: Request>(&mut self, request: &R, newest: i16) -> Result<Sent, String> {
-        Ok(self.send_request(request, newest)?)
-    }
-
-    /// Waits for the response to the oldest request that has none yet.
-    ///
-    /// # Errors
-    /// If the broker closes the connection, or sends a malformed response.
-    pub fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response, String> {
-        Ok(self.receive_response::<R>(sent)?)
-    }
-
-    /// Fetches the metadata of all topics for `None`, or else of the listed ones.
-    ///
-    /// # Errors
-    /// As [`Client::request`].
-    pub fn metadata(&mut self, topics: Option<Vec<&str>>) -> Result<MetadataResponse, String> {
-        Ok(self.ask_metadata(topics)?)
     }
 
     /// Connects to the leader, which leads all partitions and coordinates all groups and transactions.
@@ -111,9 +71,9 @@ impl Client {
     pub(super) fn leader_within(bootstrap: &str, within: Duration) -> Result<Self, String> {
         let (began, mut reported) = (Instant::now(), false);
         loop {
-            let found = Self::connect_with_flags(bootstrap).and_then(|mut client| {
+            let found = Self::connect(bootstrap).and_then(|mut client| {
                 let address = client.leader_address()?;
-                if address == client.address() { Ok(client) } else { Self::connect_with_flags(&address) }
+                if address == client.address() { Ok(client) } else { Self::connect(&address) }
             });
             if found.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Refused) || began.elapsed() > within {
                 return Ok(found?);
@@ -132,14 +92,14 @@ impl Client {
         // Any group id works, because one node coordinates them all. A client with an identity does not try one,
         // because the ACLs would probably deny it, and that would be logged and counted.
         if !super::login::get().has_identity() {
-            let leader = self.ask(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
+            let leader = self.request(&FindCoordinatorRequest::default().with_key(text("katomic-cli")), 3)?;
             if leader.error_code != ResponseError::GroupAuthorizationFailed.code() {
                 crate::client::check(leader.error_code, Some("the cluster has no leader"))?;
                 return Ok(format!("{}:{}", leader.host.as_str(), leader.port));
             }
         }
         // A partition's leader is the Raft leader too. So is the controller, while there is a leader.
-        let metadata = self.ask_metadata(None)?;
+        let metadata = self.metadata(None)?;
         let leaders = metadata.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.leader_id);
         // A topic that is being restored shows no leader, although there is one.
         let mut is_being_restored = || {

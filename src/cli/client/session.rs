@@ -197,12 +197,12 @@ impl Session {
 
     /// Sends a request without waiting. A failure closes all connections, because others may have unread responses.
     pub fn send<R: Request>(&mut self, node: Node, request: &R, newest: i16) -> Result<Sent, Failure> {
-        let sent = self.client(node).and_then(|client| client.send_request(request, newest));
+        let sent = self.client(node).and_then(|client| client.send(request, newest));
         sent.map_err(|error| self.disconnect(error))
     }
 
     pub fn receive<R: Request>(&mut self, node: Node, sent: Sent) -> Result<R::Response, Failure> {
-        let response = self.client(node).and_then(|client| client.receive_response::<R>(sent));
+        let response = self.client(node).and_then(|client| client.receive::<R>(sent));
         response.map_err(|error| self.disconnect(error))
     }
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::http;
 use super::output::{Output, end, write_stderr};
-use super::{http, login};
 pub(super) use status::full_disk;
 pub use status::table;
 use status::{progress, status};
@@ -28,6 +28,9 @@ pub struct ClusterArgs {
     /// The admin address of any node.
     #[arg(long, global = true, env = "KATOMIC_ADMIN_ADDR", default_value = "127.0.0.1:9644")]
     pub admin_addr: String,
+    /// Answers as JSON.
+    #[arg(long, global = true)]
+    json: bool,
     /// What to do.
     #[command(subcommand)]
     pub command: ClusterCommand,
@@ -88,7 +91,7 @@ pub enum Maintenance {
 /// Runs the command, and prints any error to standard error.
 pub fn run(args: &ClusterArgs) -> ExitCode {
     let admin = args.admin_addr.as_str();
-    let as_json = login::get().wants_json;
+    let as_json = args.json;
     let result = match &args.command {
         ClusterCommand::Status { json } => return status(admin, *json || as_json),
         ClusterCommand::Add { address, node_id, no_wait } => add(admin, address, *node_id, !no_wait),

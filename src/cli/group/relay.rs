@@ -9,7 +9,7 @@ use crate::types::RELAY_TOPIC;
 use crate::types::relay::{self, Condition};
 
 fn fetch(client: &mut Client, group: &str) -> Result<OffsetFetchResponse, String> {
-    client.request(&OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None), 7)
+    Ok(client.request(&OffsetFetchRequest::default().with_group_id(GroupId(text(group))).with_topics(None), 7)?)
 }
 
 /// Returns the topic and the metadata of each offset.

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use super::http;
 use super::output::{Output, counted, end, warn};
-use super::{http, login};
 use crate::state::link::SOURCE;
 use crate::types::acl::REGISTRY_TOPIC;
 
@@ -27,6 +27,9 @@ pub(super) struct LinkArgs {
     /// The admin address of any node.
     #[arg(long, global = true, env = "KATOMIC_ADMIN_ADDR", default_value = "127.0.0.1:9644")]
     admin_addr: String,
+    /// Answers as JSON.
+    #[arg(long, global = true)]
+    json: bool,
     #[command(subcommand)]
     command: LinkCommand,
 }
@@ -120,7 +123,7 @@ enum LinkCommand {
 }
 
 /// Runs the command.
-pub(super) fn run(LinkArgs { admin_addr: address, command }: &LinkArgs) -> ExitCode {
+pub(super) fn run(LinkArgs { admin_addr: address, json: as_json, command }: &LinkArgs) -> ExitCode {
     let done = |text: &str, body: Value| (Output::Document(format!("{text}\n"), body), true);
     let result = match command {
         LinkCommand::Create { topics, groups, no_schemas, options } => {
@@ -154,7 +157,7 @@ pub(super) fn run(LinkArgs { admin_addr: address, command }: &LinkArgs) -> ExitC
         }
     };
     let is_good = result.as_ref().is_ok_and(|(_, is_good)| *is_good);
-    let code = end(result.map(|(shown, _)| shown), login::get().wants_json);
+    let code = end(result.map(|(shown, _)| shown), *as_json);
     if is_good { code } else { ExitCode::FAILURE }
 }
 

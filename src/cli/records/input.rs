@@ -1,108 +1,45 @@
 //! Reads standard input on a thread of its own, converts text files to UTF-8, and splits the result into lines.
 
-use std::io::{ErrorKind, Read};
+use std::io::{BufRead, Read};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use memchr::memmem::Finder;
 
 const CHUNK_BYTES: usize = 128 << 10;
 /// Chunks that are read ahead while the producer waits for the broker.
 const CHUNKS_MAX: usize = 64;
-/// The byte order marks of UTF-32 and UTF-16. The first begins like the third, so the order matters.
-const MARKS: [(&[u8], Wide); 4] = [
-    (b"\xff\xfe\0\0", Wide { unit_bytes: 4, is_big_endian: false }),
-    (b"\0\0\xfe\xff", Wide { unit_bytes: 4, is_big_endian: true }),
-    (b"\xff\xfe", Wide { unit_bytes: 2, is_big_endian: false }),
-    (b"\xfe\xff", Wide { unit_bytes: 2, is_big_endian: true }),
-];
 
 /// A piece of the input, or the reason why there is no more.
 pub(super) type Chunk = Result<Vec<u8>, String>;
 
-/// Starts reading standard input. If it `is_text`, UTF-16 and UTF-32 with a byte order mark are converted.
+/// Starts reading standard input. If it `is_text`, UTF-16 with a byte order mark is converted.
 pub(super) fn read_stdin(is_text: bool) -> Receiver<Chunk> {
     let (sender, receiver) = sync_channel(CHUNKS_MAX);
     std::thread::spawn(move || {
         if let Err(error) = forward(std::io::stdin().lock(), is_text, &sender) {
-            let _ = sender.send(Err(error));
+            let _ = sender.send(Err(format!("standard input cannot be read: {error}")));
         }
     });
     receiver
 }
 
-fn forward(mut input: impl Read, is_text: bool, chunks: &SyncSender<Chunk>) -> Result<(), String> {
-    let (mut buffer, mut unsent) = (vec![0; CHUNK_BYTES], Vec::new());
-    let (mut is_decided, mut wide) = (!is_text, None);
+fn forward(mut input: impl BufRead, is_text: bool, chunks: &SyncSender<Chunk>) -> std::io::Result<()> {
+    // The decoder would wait for three bytes, and so hold back a short first line.
+    let mut input: Box<dyn Read> = match input.fill_buf()? {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] if is_text => {
+            return Err(std::io::Error::other("it is UTF-32; convert it with `iconv -f UTF-32`, or give --raw"));
+        }
+        [0xfe | 0xff, ..] if is_text => Box::new(DecodeReaderBytesBuilder::new().strip_bom(true).build(input)),
+        _ => Box::new(input),
+    };
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
-        let count = match input.read(&mut buffer) {
-            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
-            read => read.map_err(|error| format!("standard input cannot be read: {error}"))?,
-        };
-        unsent.extend_from_slice(&buffer[..count]);
-        if !is_decided {
-            if count > 0 && MARKS.iter().any(|(mark, _)| mark.len() > unsent.len() && mark.starts_with(&unsent)) {
-                continue;
-            }
-            wide = MARKS.iter().find(|(mark, _)| unsent.starts_with(mark)).map(|(_, wide)| *wide);
-            is_decided = true;
-        }
-        let (chunk, is_valid) = match wide {
-            Some(wide) => wide.convert(&mut unsent),
-            None => (std::mem::take(&mut unsent), true),
-        };
-        if chunks.send(Ok(chunk)).is_err() {
-            return Ok(());
-        }
-        if let Some(wide) = wide.filter(|_| !is_valid || count == 0 && !unsent.is_empty()) {
-            let bits = 8 * wide.unit_bytes;
-            return Err(format!("the input begins as UTF-{bits}, but this line is not; --raw keeps bytes as they are"));
-        }
-        if count == 0 {
+        let count = input.read(&mut buffer)?;
+        if count == 0 || chunks.send(Ok(buffer[..count].to_vec())).is_err() {
             return Ok(());
         }
     }
-}
-
-/// UTF-16 or UTF-32.
-#[derive(Clone, Copy)]
-struct Wide {
-    unit_bytes: usize,
-    is_big_endian: bool,
-}
-
-impl Wide {
-    /// Takes the whole characters from `bytes`. Returns them as UTF-8, and false if an invalid one follows.
-    fn convert(self, bytes: &mut Vec<u8>) -> (Vec<u8>, bool) {
-        let append = |unit: u32, byte: &u8| (unit << 8) | u32::from(*byte);
-        let mut units = bytes.chunks_exact(self.unit_bytes).map(|unit| match self.is_big_endian {
-            true => unit.iter().fold(0, append),
-            false => unit.iter().rev().fold(0, append),
-        });
-        let (mut text, mut taken, mut is_valid) = (String::with_capacity(bytes.len()), 0, true);
-        while let Some(unit) = units.next() {
-            let (character, count) = if self.unit_bytes == 2 && (0xd800..0xdc00).contains(&unit) {
-                let Some(low) = units.next() else { break };
-                (char::decode_utf16([unit as u16, low as u16]).next().and_then(Result::ok), 2)
-            } else {
-                (char::from_u32(unit), 1)
-            };
-            is_valid = character.is_some();
-            let Some(character) = character else { break };
-            text.push(character);
-            taken += count * self.unit_bytes;
-        }
-        bytes.drain(..taken);
-        (text.into_bytes(), is_valid)
-    }
-}
-
-/// Returns whether the start of the input is mostly ASCII characters that each have a zero byte beside them.
-pub(super) fn looks_like_utf16(start: &[u8]) -> bool {
-    let pairs = start[..start.len().min(256)].as_chunks::<2>().0;
-    let is_text = |byte: u8| byte.is_ascii_graphic() || byte.is_ascii_whitespace();
-    let count = |zero: usize| pairs.iter().filter(|pair| pair[zero] == 0 && is_text(pair[1 - zero])).count();
-    let found = count(0).max(count(1));
-    found >= 2 && 2 * found > pairs.len()
 }
 
 /// Splits chunks at a delimiter.
@@ -164,10 +101,9 @@ mod tests {
     fn cli_input_splits_into_the_same_lines_when_it_arrives_in_fragments() {
         let text = "\u{feff}é||😀|x||||z";
         let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let utf32: Vec<u8> = text.chars().flat_map(|character| u32::from(character).to_le_bytes()).collect();
-        for bytes in [text.as_bytes(), &utf16, &utf32] {
+        for bytes in [&text.as_bytes()[3..], &utf16] {
             let (sender, chunks) = sync_channel(100);
-            forward(Drip(bytes), true, &sender).unwrap();
+            forward(std::io::BufReader::new(Drip(bytes)), true, &sender).unwrap();
             let (mut lines, mut found) = (Lines::new(Some(b"||")), Vec::new());
             for chunk in chunks.try_iter() {
                 lines.extend(&chunk.unwrap());
@@ -175,7 +111,7 @@ mod tests {
                     found.push(String::from_utf8(line.to_vec()).unwrap());
                 }
             }
-            assert_eq!(found, ["\u{feff}é", "😀|x", ""]);
+            assert_eq!(found, ["é", "😀|x", ""]);
             assert_eq!(lines.rest(), b"z");
         }
     }

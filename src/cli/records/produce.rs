@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use memchr::memmem::Finder;
 
 use super::format::{Format, print, unescape};
-use super::input::{Lines, looks_like_utf16, read_stdin};
+use super::input::{Lines, read_stdin};
 use super::layout::{Layout, Parsed};
 use super::sender::{Limits, Sender};
 use crate::cli::client::{Client, topics};
@@ -135,6 +135,7 @@ enum Oddity {
     NoSeparator,
     NotUtf8,
     CarriageReturn,
+    ZeroByte,
 }
 
 impl Oddity {
@@ -152,6 +153,11 @@ impl Oddity {
             Self::CarriageReturn => (
                 "contains a carriage return, which is stored; if lines end with it, give --delimiter '\\r'",
                 "contain a carriage return",
+            ),
+            Self::ZeroByte => (
+                "contains a zero byte, which is stored; convert UTF-16 without a byte order mark with iconv, or give \
+                 --raw for binary data",
+                "contain a zero byte",
             ),
         }
     }
@@ -178,7 +184,6 @@ impl Producer<'_> {
         let delimiter = self.args.delimiter.as_deref().unwrap_or(b"\n");
         let mut lines = Lines::new((!self.args.whole).then_some(delimiter));
         let chunks = read_stdin(self.is_text);
-        let mut may_be_utf16 = self.is_text && !delimiter.contains(&0);
         let shows_progress = std::io::stderr().is_terminal() && !std::io::stdin().is_terminal();
         let (mut send_at, mut progress_at) = (Instant::now(), Instant::now() + PROGRESS_EVERY);
         loop {
@@ -189,12 +194,6 @@ impl Producer<'_> {
                 chunks.recv_timeout(send_at.saturating_duration_since(Instant::now()))
             };
             match received {
-                Ok(Ok(chunk)) if std::mem::take(&mut may_be_utf16) && looks_like_utf16(&chunk) => {
-                    return self.stop(
-                        "the input looks like UTF-16 without a byte order mark; convert it with `iconv -f UTF-16LE` or \
-                         `-f UTF-16BE`, or give --raw",
-                    );
-                }
                 Ok(Ok(chunk)) => {
                     lines.extend(&chunk);
                     while let Some(line) = lines.take() {
@@ -265,6 +264,8 @@ impl Producer<'_> {
             }
             if !line.is_ascii() && std::str::from_utf8(line).is_err() {
                 self.note(Oddity::NotUtf8);
+            } else if memchr::memchr(0, line).is_some() {
+                self.note(Oddity::ZeroByte);
             }
         }
         let (mut key, mut value) = (self.args.key.as_deref().map(str::as_bytes), line);

@@ -243,7 +243,7 @@ impl<'a> Sender<'a> {
             let data =
                 TopicProduceData::default().with_name(topic_name(&self.topic)).with_partition_data(data.collect());
             let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![data]);
-            self.in_flight.push_back((self.client.send(&request, 12), batches));
+            self.in_flight.push_back((self.client.send(&request, 12).map_err(String::from), batches));
         }
         Ok(())
     }
@@ -268,7 +268,7 @@ impl<'a> Sender<'a> {
     fn receive(&mut self) -> Result<(), String> {
         let (mut failed, mut broken) = (Vec::new(), None);
         while let Some((sent, batches)) = self.in_flight.pop_front() {
-            let response = broken.map_or(sent, Err).and_then(|sent| self.client.receive::<ProduceRequest>(sent));
+            let response = broken.map_or(sent, Err).and_then(|sent| Ok(self.client.receive::<ProduceRequest>(sent)?));
             broken = response.as_ref().err().cloned();
             for batch in batches {
                 match outcome(&response, batch.partition) {

@@ -126,7 +126,7 @@ fn start(typed: &[OsString]) -> Option<Vec<String>> {
 
 /// Returns the flags of `serve`, and whether each requires a value.
 fn flags() -> BTreeMap<String, bool> {
-    let mut cli = super::Cli::command();
+    let mut cli = super::Command::command();
     cli.build();
     let serve = cli.find_subcommand("serve").into_iter().flat_map(clap::Command::get_arguments);
     let valued = |flag: &clap::Arg| flag.get_num_args().is_some_and(|values| values.min_values() > 0);

@@ -3,7 +3,7 @@
 use clap::Parser;
 
 use super::*;
-use crate::cli::{Cli, Command};
+use crate::cli::Command;
 use crate::config::security::{Security, SubjectFormat};
 use crate::config::{Config, ConfigError};
 
@@ -15,7 +15,7 @@ fn run(words: &[&str]) -> (Result<Config, ConfigError>, String) {
     if !words.iter().any(|word| word.to_string_lossy().starts_with("--mode")) {
         words.push("--mode=dev-container".into());
     }
-    let Command::Serve(args) = Cli::try_parse_from(words).expect("parses").command else { panic!("not serve") };
+    let Command::Serve(args) = Command::try_parse_from(words).expect("parses") else { panic!("not serve") };
     (args.config(), line.ignored.join(" "))
 }
 

@@ -167,7 +167,7 @@ fn ports(config: &Config) -> Vec<Value> {
         );
         let rights = match *service == REGISTRY {
             false => rights.clone(),
-            true if config.settings.others.added.registry_authorization.unwrap_or(security.policy.is_some()) => {
+            true if config.settings.registry_authorization.unwrap_or(security.policy.is_some()) => {
                 format!("by topic ACLs; {superusers}")
             }
             true if own.authenticates() => format!("all schemas; modes and hard deletes only for {superusers}"),

@@ -20,27 +20,14 @@ pub(super) const OF_RPK: [(&str, &str); 8] = [
     ("advertise_pandaproxy_addr", "REDPANDA_ADVERTISE_PANDAPROXY_ADDRESS"),
 ];
 
-/// The flags for which an image has a default: each with its variable, and the value that the image of Katomic 0.2
-/// gave the flag's own variable.
-pub(super) const OF_IMAGE: [(&str, &str, &str); 5] = [
-    ("mode", "KATOMIC_DEFAULT_MODE", "dev-container"),
-    ("data_dir", "KATOMIC_DEFAULT_DATA_DIR", "/var/lib/katomic"),
-    ("kafka_addr", "KATOMIC_DEFAULT_KAFKA_ADDR", "0.0.0.0:9092"),
-    ("rpc_addr", "KATOMIC_DEFAULT_RPC_ADDR", "0.0.0.0:33145"),
-    ("admin_addr", "KATOMIC_DEFAULT_ADMIN_ADDR", "0.0.0.0:9644"),
+/// The flags for which an image has a default, each with its variable.
+pub(super) const OF_IMAGE: [(&str, &str); 5] = [
+    ("mode", "KATOMIC_DEFAULT_MODE"),
+    ("data_dir", "KATOMIC_DEFAULT_DATA_DIR"),
+    ("kafka_addr", "KATOMIC_DEFAULT_KAFKA_ADDR"),
+    ("rpc_addr", "KATOMIC_DEFAULT_RPC_ADDR"),
+    ("admin_addr", "KATOMIC_DEFAULT_ADMIN_ADDR"),
 ];
-
-/// How the sources rank.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
-    /// As `docs/configuration.md` lists them.
-    Current,
-    /// As in Katomic 0.2: the image's defaults override the files, rpk's variables are not read, and Kafka's names are
-    /// translated for each source alone.
-    Earlier,
-    /// As [`Order::Earlier`], except that the image's Kafka listener overrides nothing.
-    EarlierButListeners,
-}
 
 /// Returns the name of a flag's own variable.
 pub(super) fn variable_of(flag: &str) -> String {
@@ -49,27 +36,17 @@ pub(super) fn variable_of(flag: &str) -> String {
 
 impl ServeArgs {
     /// Returns these flags with the variables that rank as flags, and the image's defaults.
-    pub(super) fn with_fallbacks(&self, order: Order, variables: &Variables, found: &mut Findings) -> (Self, Choices) {
+    pub(super) fn with_fallbacks(&self, variables: &Variables, found: &mut Findings) -> (Self, Choices) {
         let (mut args, mut defaults) = (self.clone(), Self::default());
-        // Tools that recreate a container copy the variables of its earlier image.
-        let copied = OF_IMAGE.map(|(flag, _, value)| variables.get(&variable_of(flag)).filter(|it| *it == value));
-        let is_copy = copied[0].is_some() && copied.iter().flatten().count() > OF_IMAGE.len() / 2;
-        for ((flag, variable, _), copied) in OF_IMAGE.into_iter().zip(copied) {
-            let own = variable_of(flag);
-            let copied = copied.filter(|_| is_copy && self.is_by_variable(flag));
-            if copied.is_some() {
-                args.put(flag, None);
-            }
-            // An empty variable removes the default too.
-            let given = variables.get(variable).filter(|_| std::env::var_os(&own).is_none());
-            let Some(value) = copied.or(given).filter(|_| !args.has(flag)) else { continue };
-            let is_weakest = order == Order::Current || (order == Order::EarlierButListeners && flag == "kafka_addr");
-            let to = if is_weakest { &mut defaults } else { &mut args };
-            to.put(flag, Some((if copied.is_some() { &own } else { variable }, value)));
-        }
-        for (flag, variable) in OF_RPK.into_iter().filter(|_| self.is_start && order == Order::Current) {
+        // An empty variable removes the default too.
+        for (flag, variable) in OF_IMAGE.into_iter().filter(|(flag, _)| std::env::var_os(variable_of(flag)).is_none()) {
             if let Some(value) = variables.get(variable).filter(|_| !args.has(flag)) {
-                args.put(flag, Some((variable, value)));
+                defaults.put(flag, variable, value);
+            }
+        }
+        for (flag, variable) in OF_RPK.into_iter().filter(|_| self.is_start) {
+            if let Some(value) = variables.get(variable).filter(|_| !args.has(flag)) {
+                args.put(flag, variable, value);
             }
         }
         (args, Choices { origin: Origin::Image, ..defaults.choices(found) })
@@ -91,11 +68,10 @@ impl ServeArgs {
         }
     }
 
-    /// Gives a flag the value of a variable, or none.
-    fn put(&mut self, flag: &str, from: Option<(&str, &String)>) {
-        self.by_variable.remove(flag);
-        self.by_variable.extend(from.map(|(variable, _)| (flag.to_owned(), variable.to_owned())));
-        let value = from.map(|(_, value)| value.clone());
+    /// Gives a flag the value of a variable.
+    fn put(&mut self, flag: &str, variable: &str, value: &str) {
+        self.by_variable.insert(flag.to_owned(), variable.to_owned());
+        let value = Some(value.to_owned());
         match flag {
             "mode" => self.mode = value,
             "data_dir" => self.data_dir = value.map(Into::into),
@@ -117,7 +93,7 @@ pub(super) fn has_data(dir: &Path) -> bool {
     ["node.json", "log"].iter().any(|name| dir.join(name).exists())
 }
 
-/// Returns whether a directory has a node that has never run with [`Order::Current`].
+/// Returns whether a directory has a node that has only ranked its sources as Katomic 0.2 did.
 pub(super) fn is_of_earlier_release(dir: &Path) -> bool {
     has_data(dir) && !dir.join(ORDER_FILE).exists()
 }

@@ -182,7 +182,7 @@ impl Resolved {
     fn would_change(&self, rank: usize, name: &str, value: &str) -> bool {
         let mut layers = self.layers.clone();
         layers.insert(rank, (String::new(), setting(name, value)));
-        let (other, _) = sources::examine(&layers, self.order);
+        let (other, _) = sources::examine(&layers);
         match name == DATA_DIR {
             true => !fallbacks::is_same_dir(&other.data_dir, &self.config.data_dir),
             false => other.settings.retention_value(name) != self.config.settings.retention_value(name),

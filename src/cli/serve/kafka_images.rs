@@ -36,6 +36,11 @@ fn choices(set: impl IntoIterator<Item = (String, String)>) -> Choices {
     }
 }
 
+fn read_password(path: &Path) -> Result<String, ConfigError> {
+    let text = read(path)?;
+    blanks::check_utf8(&text).map(|()| text).map_err(|reason| ConfigError::File { path: path.into(), reason })
+}
+
 fn read(path: &Path) -> Result<String, ConfigError> {
     file::read_text(path).map_err(|error| ConfigError::File { path: path.into(), reason: error.to_string() })
 }
@@ -85,7 +90,7 @@ pub(super) fn settings(variables: &Variables, findings: &mut Findings) -> Choice
                 (format!("{store}.location"), dir.join(value).display().to_string())
             }
             Some((store, "credentials")) if is_known => {
-                (format!("{store}.password"), findings.note(read(&dir.join(value))).unwrap_or_default())
+                (format!("{store}.password"), findings.note(read_password(&dir.join(value))).unwrap_or_default())
             }
             parts if is_known && (parts.is_some() || name == "listeners") => (name, value.clone()),
             // Most others are for the image's scripts, or for Java.

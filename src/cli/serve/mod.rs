@@ -19,7 +19,7 @@ use clap::{ArgMatches, Args};
 use super::redpanda::properties::Findings;
 use crate::config::security::Given;
 use crate::config::settings::Settings;
-use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
+use crate::config::settings::table::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use crate::config::{Choices, Config, ConfigError, Origin, SettingValue, boolean, logging};
 use crate::types::settings::names::{self, BROKER_NAMES};
 use crate::types::trees::CollectTree;
@@ -212,8 +212,6 @@ impl ServeArgs {
         // Only as a flag does an empty value remove the file's seeds.
         let has_no_seeds = !self.seeds.is_empty() && std::env::var_os("KATOMIC_SEEDS").is_none();
         let node_id = |id: String| id.parse().map_err(|_| ConfigError::bad("node_id", &id, "a whole number"));
-        // In the order of Katomic 0.2, the image's defaults rank as flags.
-        let is_of_image = self.by_variable.get("rpc_addr").is_some_and(|name| name.starts_with("KATOMIC_DEFAULT_"));
         Choices {
             data_dir: path(&self.data_dir),
             node_id: given(&self.node_id).and_then(|id| findings.note(node_id(id))),
@@ -228,7 +226,7 @@ impl ServeArgs {
             unsafe_bypass_fsync: self.unsafe_bypass_fsync,
             log: given(&self.log),
             set,
-            origin: if is_of_image { Origin::Image } else { Origin::Operator },
+            origin: Origin::Operator,
         }
     }
 
@@ -283,9 +281,7 @@ pub fn run(args: &ServeArgs, ignored: &[String]) -> ExitCode {
         super::rpk::note_listeners(&resolved.args.kafka_addr, &resolved.args.schema_registry_addr);
     }
     let (args, sources, config) = (args.clone(), std::mem::take(&mut resolved.sources), resolved.config.clone());
-    match crate::server::run_from(config, Box::new(move || args.read_again()), sources, &|dir: &Path| {
-        resolved.save(dir)
-    }) {
+    match crate::server::run(config, Box::new(move || args.read_again()), sources, &|dir: &Path| resolved.save(dir)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(target: logging::FATAL, %error, "the node stopped");
@@ -348,8 +344,8 @@ mod tests {
     use clap::Parser;
 
     fn parse(line: &str) -> ServeArgs {
-        let cli = crate::cli::Cli::try_parse_from(line.split_whitespace()).expect("parses");
-        let crate::cli::Command::Serve(args) = cli.command else { panic!("not serve") };
+        let cli = crate::cli::Command::try_parse_from(line.split_whitespace()).expect("parses");
+        let crate::cli::Command::Serve(args) = cli else { panic!("not serve") };
         *args
     }
 

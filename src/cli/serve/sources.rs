@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::fallbacks::{self, Order};
+use super::fallbacks;
 use super::following::Following;
 use super::variables::{self, Variables};
-use super::{ServeArgs, check, rejoined, settings};
+use super::{ServeArgs, rejoined, settings};
 use crate::cli::redpanda::bootstrap::Bootstrap;
 use crate::cli::redpanda::files::{BOOTSTRAP_YAML, await_testcontainers, is_node_file, mark_as_node_file};
 use crate::cli::redpanda::properties::{Findings, Properties, text};
@@ -29,6 +29,8 @@ pub(super) const REPEATED: &str = "it is given several times, and only the last 
 /// The name of the source that has the flags and their variables.
 pub(super) const FLAGS: &str = "--set";
 const IMAGE: &str = "default of the image";
+const OLD_ORDER: &str = "this node dates from before Katomic 0.3, and now follows its files and rpk's variables as a new \
+                         node does; run `katomic config check`, and give each value that it should keep as a flag";
 
 /// Sources with their names, from the weakest to the strongest. The first has the defaults of the image.
 type Layers = Vec<(String, Choices)>;
@@ -37,7 +39,6 @@ type Layers = Vec<(String, Choices)>;
 pub(super) struct Resolved {
     /// The flags, with the variables that stand for them.
     pub args: ServeArgs,
-    pub order: Order,
     pub config: Config,
     pub findings: Findings,
     pub layers: Layers,
@@ -48,78 +49,27 @@ pub(super) struct Resolved {
 }
 
 /// Resolves the configuration.
-pub(super) fn resolve(args: &ServeArgs) -> Resolved {
-    let mut resolved = resolve_in_nodes_order(args);
-    args.note_unread_files(&resolved.config.data_dir, &mut resolved.findings);
-    resolved
-}
-
-/// An upgrade must not move a node's addresses, so a node of an earlier release keeps the earlier order of the sources
-/// while that is valid and makes a difference.
-fn resolve_in_nodes_order(args: &ServeArgs) -> Resolved {
-    let mut findings = Findings::default();
-    let files = Files::read(args, &mut findings);
-    let current = resolve_in(Order::Current, args, &files, findings.clone());
-    let dir = &current.config.data_dir;
-    let earlier = [Order::Earlier, Order::EarlierButListeners]
-        .into_iter()
-        .filter(|_| fallbacks::is_of_earlier_release(dir))
-        .map(|order| resolve_in(order, args, &files, findings.clone()))
-        .find(|it| it.findings.problems.is_empty() && fallbacks::is_same_dir(&it.config.data_dir, dir));
-    let Some(mut earlier) = earlier else { return current };
-    let (kept, mut lost) = (check::values(&earlier), check::values(&current));
-    let of_admin = kept.iter().map(|row| text(&row["name"])).filter(|name| name.starts_with("listener.name.admin."));
-    let unset: Vec<String> = of_admin.filter(|name| lost.iter().all(|row| row["name"] != **name)).collect();
-    lost.extend(unset.iter().map(|name| serde_json::json!({ "name": name, "value": "none", "source": "default" })));
-    lost.retain(|row| {
-        row["name"] != "data_dir" && !kept.iter().any(|it| it["name"] == row["name"] && it["value"] == row["value"])
-    });
-    if lost.is_empty() && current.findings.problems.is_empty() {
-        return current;
-    }
-    for [name, value, source] in lost.iter().map(|row| ["name", "value", "source"].map(|key| text(&row[key]))) {
-        let reason = format!(
-            "a new node would take {value} ({source}), but this one keeps its value from before Katomic 0.3; a flag \
-             or a KATOMIC_ variable changes it"
-        );
-        earlier.findings.warn(&name, &reason);
-    }
-    for problem in &current.findings.problems {
-        earlier.findings.warn("sources", &format!("a new node would not start: {problem}"));
-    }
-    earlier.findings.warnings.extend(current.findings.warnings.into_iter().filter(|(name, _)| name == "data_dir"));
-    earlier
-}
-
-fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Findings) -> Resolved {
-    let variables = variables::all();
-    let (args, of_image) = &typed.with_fallbacks(order, &variables, &mut findings);
-    let (at_first, _) = files.layers(order, args, of_image, &files.of_cluster, &mut Findings::default());
-    let bootstrap = Bootstrap::read(files.of_cluster.clone(), &config_of(&at_first, order).data_dir);
+pub(super) fn resolve(typed: &ServeArgs) -> Resolved {
+    let (variables, mut findings) = (variables::all(), Findings::default());
+    let files = Files::read(typed, &mut findings);
+    let (args, of_image) = &typed.with_fallbacks(&variables, &mut findings);
+    let (at_first, _) = files.layers(args, of_image, &files.of_cluster, &mut Findings::default());
+    let bootstrap = Bootstrap::read(files.of_cluster.clone(), &config_of(&at_first).data_dir);
     let bootstrap = findings.note(bootstrap).unwrap_or_default();
-    let (layers, properties) = files.layers(order, args, of_image, &bootstrap.properties, &mut findings);
+    let (layers, properties) = files.layers(args, of_image, &bootstrap.properties, &mut findings);
     let has_yaml = !files.of_node.0.is_empty() || !bootstrap.properties.0.is_empty();
     let sources =
         Sources { has_files: has_yaml || files.own.is_some(), properties: properties.0.keys().cloned().collect_tree() };
-    let (config, following, has_new_defaults) = (config_of(&layers, order), Following::default(), false);
-    let mut resolved = Resolved {
-        args: args.clone(),
-        order,
-        config,
-        findings,
-        layers,
-        bootstrap,
-        sources,
-        following,
-        has_new_defaults,
-    };
+    let (config, following, has_new_defaults) = (config_of(&layers), Following::default(), false);
+    let mut resolved =
+        Resolved { args: args.clone(), config, findings, layers, bootstrap, sources, following, has_new_defaults };
     resolved.add_variables(args, &variables);
     let typed_mode = args.mode.as_ref().filter(|_| !args.is_by_variable("mode")).map(|_| resolved.config.mode);
     let developer_mode = properties.0.get("developer_mode").and_then(|it| boolean::parse(&text(it)));
     let says_production = typed_mode.is_none() && developer_mode == Some(false);
     // In Redpanda, a file that does not mention `developer_mode` has it off.
     let has_mode = developer_mode.is_some() || resolved.layers[1..].iter().any(|(_, source)| source.mode.is_some());
-    if says_production || (order == Order::Current && !files.of_node.0.is_empty() && !has_mode) {
+    if says_production || (!files.of_node.0.is_empty() && !has_mode) {
         resolved.add("developer_mode", setting("auto.create.topics.enable", "false"));
     }
     let may_open = args.is_start && !says_production && !variables.contains_key("RP_BOOTSTRAP_USER");
@@ -127,13 +77,19 @@ fn resolve_in(order: Order, typed: &ServeArgs, files: &Files, mut findings: Find
     if resolved.is_new() {
         resolved.add_new_defaults(has_yaml && typed_mode == Some(Mode::DevContainer));
     }
-    let (config, problems) = examine(&resolved.layers, order);
+    let (config, problems) = examine(&resolved.layers);
     resolved.findings.problems.extend(problems.into_iter().map(|it| resolved.following.explained(it)));
     resolved.config.is_redpanda_start = args.is_start;
     resolved.config.settings.others.at_start = StartProperties(properties.0.into());
-    resolved.config.overridden = examine(&resolved.layers[1..], order).0.overridden;
+    resolved.config.overridden = examine(&resolved.layers[1..]).0.overridden;
     resolved.check_listeners(&variables);
     resolved.explain_data_dir(&config.data_dir);
+    let has_rpks_variables = args.by_variable.values().any(|name| name.starts_with("REDPANDA_"));
+    if (resolved.sources.has_files || has_rpks_variables) && fallbacks::is_of_earlier_release(&resolved.config.data_dir)
+    {
+        resolved.findings.warn("sources", OLD_ORDER);
+    }
+    typed.note_unread_files(&resolved.config.data_dir, &mut resolved.findings);
     resolved
 }
 
@@ -141,18 +97,13 @@ pub(super) fn choices(layers: &[(String, Choices)]) -> Vec<Choices> {
     layers.iter().map(|(_, choices)| choices.clone()).collect()
 }
 
-pub(super) fn examine(layers: &[(String, Choices)], order: Order) -> (Config, Vec<ConfigError>) {
-    let (mut sources, mut problems) = (choices(layers), Vec::new());
-    if order != Order::Current {
-        sources = sources.chunks(1).flat_map(|alone| kafka_file::translated(alone, &mut problems)).collect();
-    }
-    let (config, more) = Config::examine(&sources);
-    (config, [problems, more].concat())
+pub(super) fn examine(layers: &[(String, Choices)]) -> (Config, Vec<ConfigError>) {
+    Config::examine(&choices(layers))
 }
 
 /// Merges the sources. A node that has its data in the image's directory stays there.
-fn config_of(layers: &Layers, order: Order) -> Config {
-    let (config, _) = examine(layers, order);
+fn config_of(layers: &Layers) -> Config {
+    let (config, _) = examine(layers);
     let kept = layers[0].1.data_dir.clone().filter(|dir| fallbacks::stays_in(dir, &config.data_dir));
     Config { data_dir: kept.unwrap_or(config.data_dir), ..config }
 }
@@ -210,7 +161,6 @@ impl Files {
     /// Returns the image's defaults, the files and the flags as sources, and all of Redpanda's properties.
     fn layers(
         &self,
-        order: Order,
         args: &ServeArgs,
         of_image: &Choices,
         of_cluster: &Properties,
@@ -225,7 +175,7 @@ impl Files {
         }
         let is_property = |key: &str| {
             let is_structured = matches!(names::meaning(BROKER_NAMES, key), Some(Meaning::Security | Meaning::Flag(_)));
-            let is_kafkas = key.contains('.') || (key == "listeners" && order == Order::Current);
+            let is_kafkas = key.contains('.') || key == "listeners";
             key.starts_with("redpanda.") || (is_structured && !is_kafkas)
         };
         for (key, value) in flags.set.extract_if(.., |key, _| is_property(key)).flat_map(|(key, it)| it.pairs(&key)) {
@@ -236,7 +186,7 @@ impl Files {
             steps.iter_mut().map(|(_, step)| step).chain([&mut properties]).for_each(|it| it.drop_listeners(service));
         }
         // `--admin-addr` may stand for any of the file's listeners.
-        if order == Order::Current && flags.admin_addr.is_none() {
+        if flags.admin_addr.is_none() {
             steps
                 .iter_mut()
                 .map(|(_, step)| step)
@@ -282,7 +232,7 @@ impl Resolved {
     /// Adds a source that overrides only the image's defaults.
     pub fn add(&mut self, name: &str, choices: Choices) {
         self.layers.insert(1, (name.to_owned(), choices));
-        self.config = config_of(&self.layers, self.order);
+        self.config = config_of(&self.layers);
     }
 
     /// Refuses to start without a listener that any source secures.
@@ -376,9 +326,7 @@ impl Resolved {
         if self.has_new_defaults && !data_dir.join(DEFAULTS_FILE).exists() {
             upkeep::save(&data_dir.join(DEFAULTS_FILE), &BTreeMap::from([("defaults", 2)]))?;
         }
-        if self.order == Order::Current {
-            fallbacks::mark(data_dir, ORDER_FILE);
-        }
+        fallbacks::mark(data_dir, ORDER_FILE);
         self.following.save(data_dir)?;
         self.bootstrap.save(data_dir)
     }

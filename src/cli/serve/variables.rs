@@ -68,7 +68,7 @@ pub(super) fn about_data(variable: &str) -> Option<String> {
         }
         None => spellings[..2].iter().find(|name| is_mistyped(name))?,
     };
-    (!is_read_by(&crate::cli::Cli::command(), variable)).then(|| name.to_owned())
+    (!is_read_by(&crate::cli::Command::command(), variable)).then(|| name.to_owned())
 }
 
 fn is_read_by(command: &clap::Command, variable: &str) -> bool {
@@ -135,9 +135,9 @@ pub(super) fn unmet(variables: &Variables, config: &Config) -> Vec<String> {
 
 /// Returns each such variable with what to write instead.
 pub(super) fn unread(variables: impl Iterator<Item = String>) -> Vec<(String, String)> {
-    let cli = crate::cli::Cli::command();
+    let cli = crate::cli::Command::command();
     let flags = cli.find_subcommand("serve").into_iter().flat_map(clap::Command::get_arguments);
-    let others = WITHOUT_FLAG.into_iter().chain(OF_IMAGE.map(|(_, variable, _)| variable));
+    let others = WITHOUT_FLAG.into_iter().chain(OF_IMAGE.map(|(_, variable)| variable));
     let mut read: Vec<&str> = others.collect();
     read.extend(flags.filter_map(|flag| flag.get_env()?.to_str()));
     let one = |variable: String| {

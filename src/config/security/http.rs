@@ -7,7 +7,7 @@ use super::given::Reader;
 use super::tls::CLIENT_AUTH;
 use super::{ClientAuth, ListenerSettings, ProtocolMap, SaslSettings, TlsSettings};
 use crate::config::address::Address;
-use crate::config::settings::added::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
+use crate::config::settings::table::{HTTP_PROXY_ADDR, HTTP_PROXY_ADVERTISED, REGISTRY_ADDR};
 use crate::config::{Config, ConfigError, listeners};
 
 /// Whether a listener needs a password or a token.
@@ -87,8 +87,8 @@ pub(super) type Named = (Service, String, Address);
 
 /// Returns the listeners that the settings name.
 pub(super) fn named(config: &Config, problems: &mut Vec<ConfigError>) -> Vec<Named> {
-    let (added, mut all) = (&config.settings.others.added, Vec::new());
-    for (service, list) in [(REGISTRY, &added.registry_addr), (PROXY, &added.http_proxy_addr)] {
+    let (settings, mut all) = (&config.settings, Vec::new());
+    for (service, list) in [(REGISTRY, &settings.registry_addr), (PROXY, &settings.http_proxy_addr)] {
         let own = service.addresses(list).map_err(|problem| problems.push(problem)).unwrap_or_default();
         all.extend(own.into_iter().map(|(name, address)| (service, name, address)));
     }
@@ -99,7 +99,7 @@ pub(super) fn named(config: &Config, problems: &mut Vec<ConfigError>) -> Vec<Nam
 /// one that does not fit is only a warning.
 pub(super) fn advertise(from: Reader<'_>, config: &Config, all: &mut [HttpListener]) {
     let warn = |reason: String| from.warn(HTTP_PROXY_ADVERTISED, &reason);
-    let given = listeners::named(HTTP_PROXY_ADVERTISED, &config.settings.others.added.http_proxy_advertised, 0);
+    let given = listeners::named(HTTP_PROXY_ADVERTISED, &config.settings.http_proxy_advertised, 0);
     let mut given = given.map_err(|problem| warn(format!("it has no effect: {problem}"))).unwrap_or_default();
     let mut own: Vec<_> = all.iter_mut().filter(|listener| listener.service == PROXY).collect();
     let is_single = own.len() == 1 && given.len() == 1;

@@ -2,19 +2,19 @@
 //!
 //! The doc comments of the fields are the descriptions in `docs/reference/settings.md` (see `reference.rs`).
 
-pub(crate) mod added;
 mod other_names;
 pub(crate) mod store;
+pub(crate) mod table;
 mod text;
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
+use std::sync::LazyLock;
 
+use super::leader_preference::LeaderPreference;
+use super::limits::RECEIPT_MS_DEFAULT;
 use super::{ConfigError, Mode};
-use crate::types::settings::{check_together, inherited};
+use crate::types::settings::{TXN_ORDERS, check_together, inherited};
 use crate::types::trees::CollectTree;
-use text::Place;
-use text::Place::{Flag, Int, Long, OneOf, Text, Unset};
 
 /// Every broker setting that this node acts on.
 #[derive(Clone, Debug, PartialEq)]
@@ -165,6 +165,42 @@ pub struct Settings {
     /// `katomic.retention.paused`: while it is true, no records, offsets or producers expire and nothing is compacted.
     /// A restore sets it. It can be set only for the whole cluster.
     pub retention_paused: bool,
+    /// `katomic.atomic.receipt.ms`
+    pub receipt_ms: i64,
+    /// `katomic.leader.handover.enable`
+    pub handover_enable: bool,
+    /// `katomic.http.proxy.addr`
+    pub http_proxy_addr: String,
+    /// `katomic.http.proxy.advertised.addr`
+    pub http_proxy_advertised: String,
+    /// `default_leaders_preference`
+    pub leaders_preference: LeaderPreference,
+    /// `katomic.network.out.bytes.per.second`
+    pub network_out_bytes_per_second: i64,
+    /// `katomic.page.commits.bytes`
+    pub page_commits_bytes: i64,
+    /// `katomic.page.hosts`
+    pub page_hosts: String,
+    /// `katomic.page.records`
+    pub page_records: Option<bool>,
+    /// `katomic.producer.state.bytes.max`
+    pub producer_bytes_max: i64,
+    /// `katomic.reads.spread`
+    pub reads_spread: bool,
+    /// `katomic.registry.addr`
+    pub registry_addr: String,
+    /// `katomic.registry.authorization`
+    pub registry_authorization: Option<bool>,
+    /// `katomic.registry.topic.protected`
+    pub registry_protected: bool,
+    /// `katomic.txn.restartable.auto`
+    pub restartable_auto: bool,
+    /// `katomic.txn.restartable.id.prefixes`
+    pub restartable_id_prefixes: String,
+    /// `katomic.txn.ids.max`
+    pub txn_ids_max: i64,
+    /// `katomic.default.txn.order`
+    pub txn_order: &'static str,
     /// The settings of the store, of tiered storage and of the backup.
     pub store: store::StoreSettings,
     /// The security settings, which `docs/reference/security-settings.md` describes.
@@ -186,76 +222,104 @@ const PRODUCE_VALIDATIONS: &[&str] = &["all", "uncompressed"];
 const MIB: i64 = 1 << 20;
 const DAY_MS: i64 = 24 * 3_600_000;
 
+/// The defaults of a node for development.
+static DEFAULTS: LazyLock<Settings> = LazyLock::new(|| Settings {
+    auto_create_topics_enable: true,
+    num_partitions: 1,
+    delete_topic_enable: true,
+    delete_topic_protected: String::new(),
+    transaction_max_timeout_ms: 900_000,
+    transactional_id_expiration_ms: 7 * DAY_MS,
+    producer_id_expiration_ms: DAY_MS,
+    offsets_retention_minutes: 7 * 24 * 60,
+    offset_metadata_max_bytes: 4_096,
+    group_min_session_timeout_ms: 6_000,
+    group_max_session_timeout_ms: 1_800_000,
+    group_initial_rebalance_delay_ms: 0,
+    group_max_size: 100_000,
+    group_consumer_session_timeout_ms: 45_000,
+    group_consumer_heartbeat_interval_ms: 5_000,
+    group_consumer_max_size: 100_000,
+    connections_max_idle_ms: 600_000,
+    max_connections: 10_000,
+    max_incremental_fetch_session_cache_slots: 1_000,
+    queued_max_request_bytes: 256 * MIB,
+    txn_entry_bytes_max: super::limits::ENTRY_BYTES_MAX as i64,
+    txn_staged_bytes_max: 512 * MIB,
+    txn_bytes_max: super::limits::TXN_BYTES_DEFAULT as i64,
+    txn_principal_bytes_max: None,
+    txn_staging: TXN_STAGINGS[0],
+    txn_logged_id_prefixes: String::new(),
+    wal_file_bytes: 256 * MIB,
+    log_cache_bytes: 64 * MIB,
+    segment_tail_bytes: 64 * MIB,
+    segment_write_once: true,
+    segment_unwritten_bytes_max: 256 * MIB,
+    segment_open_files_max: crate::config::limits::OPEN_SEGMENT_FILES_DEFAULT,
+    disk_free_bytes_min: 64 * MIB,
+    log_retained_bytes: 4_096 * MIB,
+    recovery_bytes_per_second: 100 * MIB,
+    checkpoint_bytes: 1_024 * MIB,
+    checkpoint_interval_ms: 60_000,
+    log_retention_ms: None,
+    log_retention_minutes: None,
+    log_retention_hours: 168,
+    log_retention_bytes: -1,
+    log_retention_check_interval_ms: 300_000,
+    log_cleaner_backoff_ms: 15_000,
+    proposal_timeout_ms: 20_000,
+    transfer_drain_ms: 5_000,
+    slow_request_ms: 1_000,
+    transaction_version: 2,
+    replica_selector_class: REPLICA_SELECTORS[0],
+    outbox_fused_enabled: false,
+    outbox_fused_prefix: "outbox.".to_owned(),
+    outbox_fused_flush_ms: 1_000,
+    message_max_bytes: 1_048_588,
+    threads_network: 0,
+    threads_realtime: false,
+    proxy: false,
+    fetch_lockstep: true,
+    feature_level_max: 5,
+    produce_validation: PRODUCE_VALIDATIONS[0],
+    scrub_bytes_per_second: 8 * MIB,
+    raft_heartbeat_interval_ms: 80,
+    raft_election_timeout_ms: 800,
+    retention_paused: false,
+    receipt_ms: RECEIPT_MS_DEFAULT,
+    handover_enable: true,
+    http_proxy_addr: String::new(),
+    http_proxy_advertised: String::new(),
+    leaders_preference: LeaderPreference::default(),
+    network_out_bytes_per_second: -1,
+    page_commits_bytes: 32 << 20,
+    page_hosts: String::new(),
+    page_records: None,
+    producer_bytes_max: 256 << 20,
+    reads_spread: true,
+    registry_addr: String::new(),
+    registry_authorization: None,
+    registry_protected: true,
+    restartable_auto: true,
+    restartable_id_prefixes: String::new(),
+    txn_ids_max: 1_000_000,
+    txn_order: TXN_ORDERS[0],
+    store: Default::default(),
+    security: Default::default(),
+    others: Default::default(),
+});
+
 impl Settings {
     /// Returns the defaults for a mode.
     pub fn for_mode(mode: Mode) -> Self {
-        let dev = mode != Mode::Production;
+        if mode != Mode::Production {
+            return DEFAULTS.clone();
+        }
         Self {
-            auto_create_topics_enable: dev,
-            num_partitions: 1,
-            delete_topic_enable: true,
-            delete_topic_protected: String::new(),
-            transaction_max_timeout_ms: 900_000,
-            transactional_id_expiration_ms: 7 * DAY_MS,
-            producer_id_expiration_ms: DAY_MS,
-            offsets_retention_minutes: 7 * 24 * 60,
-            offset_metadata_max_bytes: 4_096,
-            group_min_session_timeout_ms: 6_000,
-            group_max_session_timeout_ms: 1_800_000,
-            group_initial_rebalance_delay_ms: if dev { 0 } else { 3_000 },
-            group_max_size: 100_000,
-            group_consumer_session_timeout_ms: 45_000,
-            group_consumer_heartbeat_interval_ms: 5_000,
-            group_consumer_max_size: 100_000,
-            connections_max_idle_ms: 600_000,
-            max_connections: 10_000,
-            max_incremental_fetch_session_cache_slots: 1_000,
-            queued_max_request_bytes: 256 * MIB,
-            txn_entry_bytes_max: super::limits::ENTRY_BYTES_MAX as i64,
-            txn_staged_bytes_max: 512 * MIB,
-            txn_bytes_max: super::limits::TXN_BYTES_DEFAULT as i64,
-            txn_principal_bytes_max: None,
-            txn_staging: TXN_STAGINGS[0],
-            txn_logged_id_prefixes: String::new(),
-            wal_file_bytes: 256 * MIB,
-            log_cache_bytes: 64 * MIB,
-            segment_tail_bytes: 64 * MIB,
-            segment_write_once: true,
-            segment_unwritten_bytes_max: 256 * MIB,
-            segment_open_files_max: crate::config::limits::OPEN_SEGMENT_FILES_DEFAULT,
-            disk_free_bytes_min: if dev { 64 * MIB } else { 512 * MIB },
-            log_retained_bytes: 4_096 * MIB,
-            recovery_bytes_per_second: 100 * MIB,
-            checkpoint_bytes: 1_024 * MIB,
-            checkpoint_interval_ms: 60_000,
-            log_retention_ms: None,
-            log_retention_minutes: None,
-            log_retention_hours: 168,
-            log_retention_bytes: -1,
-            log_retention_check_interval_ms: 300_000,
-            log_cleaner_backoff_ms: 15_000,
-            proposal_timeout_ms: 20_000,
-            transfer_drain_ms: 5_000,
-            slow_request_ms: 1_000,
-            transaction_version: 2,
-            replica_selector_class: REPLICA_SELECTORS[0],
-            outbox_fused_enabled: false,
-            outbox_fused_prefix: "outbox.".to_owned(),
-            outbox_fused_flush_ms: 1_000,
-            message_max_bytes: 1_048_588,
-            threads_network: 0,
-            threads_realtime: false,
-            proxy: false,
-            fetch_lockstep: true,
-            feature_level_max: 5,
-            produce_validation: PRODUCE_VALIDATIONS[0],
-            scrub_bytes_per_second: 8 * MIB,
-            raft_heartbeat_interval_ms: 80,
-            raft_election_timeout_ms: 800,
-            retention_paused: false,
-            store: Default::default(),
-            security: Default::default(),
-            others: Default::default(),
+            auto_create_topics_enable: false,
+            group_initial_rebalance_delay_ms: 3_000,
+            disk_free_bytes_min: 512 * MIB,
+            ..DEFAULTS.clone()
         }
     }
 
@@ -277,12 +341,12 @@ impl Settings {
         if let Some(name) = first.filter(|_| self.feature_level_max == 0) {
             return Err(ConfigError::bad("katomic.feature.level.max", "0", &format!("at least 1 to follow {name}")));
         }
-        if self.others.added.txn_order == "send" && self.feature_level_max < 2 {
+        if self.txn_order == "send" && self.feature_level_max < 2 {
             let (level, expected) =
                 (self.feature_level_max.to_string(), "at least 2 to follow katomic.default.txn.order");
             return Err(ConfigError::bad("katomic.feature.level.max", &level, expected));
         }
-        if self.txn_staging != "auto" && !self.others.added.restartable_id_prefixes.trim().is_empty() {
+        if self.txn_staging != "auto" && !self.restartable_id_prefixes.trim().is_empty() {
             let expected = "auto to follow katomic.txn.restartable.id.prefixes";
             return Err(ConfigError::bad("katomic.txn.staging", self.txn_staging, expected));
         }
@@ -342,7 +406,11 @@ impl Settings {
             log_retention_bytes: new.log_retention_bytes,
             slow_request_ms: new.slow_request_ms,
             feature_level_max: new.feature_level_max,
-            others: new.others.clone().keeping(&self.others.added),
+            handover_enable: new.handover_enable,
+            leaders_preference: new.leaders_preference.clone(),
+            network_out_bytes_per_second: new.network_out_bytes_per_second,
+            reads_spread: new.reads_spread,
+            others: new.others.clone(),
             ..self.clone()
         }
     }
@@ -372,90 +440,10 @@ pub(crate) fn bytes(setting: i64) -> usize {
 /// The changed settings with their new values. `None` means that the setting is unset and has no default.
 pub type Changes = BTreeMap<&'static str, Option<String>>;
 
-const POSITIVE_I32: RangeInclusive<i64> = 1..=i32::MAX as i64;
-
-const POSITIVE: RangeInclusive<i64> = 1..=i64::MAX;
-
-/// −1 is no limit.
-const LIMIT: RangeInclusive<i64> = -1..=i64::MAX;
-
-/// A setting's name and the accessor of its field.
-type Row = (&'static str, for<'a> fn(&'a mut Settings) -> Place<'a>);
-
-/// Returns every setting that has a field. Reading and writing both use these rows, so they cannot drift apart.
-fn rows() -> impl Iterator<Item = &'static Row> {
-    TABLE.iter().chain(store::TABLE).chain(added::TABLE)
-}
-
-const TABLE: &[Row] = &[
-    ("auto.create.topics.enable", |s| Flag(&mut s.auto_create_topics_enable)),
-    ("num.partitions", |s| Int(&mut s.num_partitions, 1..=100_000)),
-    ("delete.topic.enable", |s| Flag(&mut s.delete_topic_enable)),
-    ("katomic.delete.topic.protected", |s| Text(&mut s.delete_topic_protected, 0..=32_768)),
-    ("transaction.max.timeout.ms", |s| Int(&mut s.transaction_max_timeout_ms, POSITIVE_I32)),
-    ("transactional.id.expiration.ms", |s| Long(&mut s.transactional_id_expiration_ms, POSITIVE)),
-    ("producer.id.expiration.ms", |s| Long(&mut s.producer_id_expiration_ms, POSITIVE)),
-    ("offsets.retention.minutes", |s| Long(&mut s.offsets_retention_minutes, POSITIVE_I32)),
-    ("offset.metadata.max.bytes", |s| Long(&mut s.offset_metadata_max_bytes, 0..=MIB)),
-    ("group.min.session.timeout.ms", |s| Int(&mut s.group_min_session_timeout_ms, POSITIVE_I32)),
-    ("group.max.session.timeout.ms", |s| Int(&mut s.group_max_session_timeout_ms, POSITIVE_I32)),
-    ("group.initial.rebalance.delay.ms", |s| Int(&mut s.group_initial_rebalance_delay_ms, 0..=i32::MAX as i64)),
-    ("group.max.size", |s| Long(&mut s.group_max_size, POSITIVE_I32)),
-    ("group.consumer.session.timeout.ms", |s| Int(&mut s.group_consumer_session_timeout_ms, POSITIVE_I32)),
-    ("group.consumer.heartbeat.interval.ms", |s| Int(&mut s.group_consumer_heartbeat_interval_ms, POSITIVE_I32)),
-    ("group.consumer.max.size", |s| Long(&mut s.group_consumer_max_size, POSITIVE_I32)),
-    ("connections.max.idle.ms", |s| Long(&mut s.connections_max_idle_ms, POSITIVE)),
-    ("max.connections", |s| Long(&mut s.max_connections, POSITIVE_I32)),
-    ("max.incremental.fetch.session.cache.slots", |s| {
-        Int(&mut s.max_incremental_fetch_session_cache_slots, 0..=i32::MAX as i64)
-    }),
-    ("queued.max.request.bytes", |s| Long(&mut s.queued_max_request_bytes, 100 * MIB..=1 << 40)),
-    ("katomic.txn.entry.bytes.max", |s| Long(&mut s.txn_entry_bytes_max, 1_024..=16 * MIB)),
-    ("katomic.txn.staged.bytes.max", |s| Long(&mut s.txn_staged_bytes_max, MIB..=1 << 40)),
-    ("katomic.txn.bytes.max", |s| Long(&mut s.txn_bytes_max, MIB..=1 << 50)),
-    ("katomic.txn.principal.bytes.max", |s| Unset(&mut s.txn_principal_bytes_max, 1_024..=1 << 50)),
-    ("katomic.txn.staging", |s| OneOf(&mut s.txn_staging, TXN_STAGINGS)),
-    ("katomic.txn.logged.id.prefixes", |s| Text(&mut s.txn_logged_id_prefixes, 0..=32_768)),
-    ("katomic.wal.file.bytes", |s| Long(&mut s.wal_file_bytes, 4 * MIB..=16_384 * MIB)),
-    ("katomic.log.cache.bytes", |s| Long(&mut s.log_cache_bytes, MIB..=1 << 40)),
-    ("katomic.segment.write.once", |s| Flag(&mut s.segment_write_once)),
-    ("katomic.segment.tail.bytes", |s| Long(&mut s.segment_tail_bytes, MIB..=1 << 40)),
-    ("katomic.segment.unwritten.bytes.max", |s| Long(&mut s.segment_unwritten_bytes_max, MIB..=1 << 40)),
-    ("katomic.segment.open.files.max", |s| Long(&mut s.segment_open_files_max, 16..=1_000_000)),
-    ("katomic.disk.free.bytes.min", |s| Long(&mut s.disk_free_bytes_min, 0..=1 << 50)),
-    ("katomic.log.retained.bytes", |s| Long(&mut s.log_retained_bytes, 0..=1 << 50)),
-    ("katomic.recovery.bytes.per.second", |s| Long(&mut s.recovery_bytes_per_second, MIB..=1 << 40)),
-    ("katomic.checkpoint.bytes", |s| Long(&mut s.checkpoint_bytes, MIB..=1 << 40)),
-    ("katomic.checkpoint.interval.ms", |s| Long(&mut s.checkpoint_interval_ms, POSITIVE)),
-    ("log.retention.ms", |s| Unset(&mut s.log_retention_ms, LIMIT)),
-    ("log.retention.minutes", |s| Unset(&mut s.log_retention_minutes, -1..=i64::from(i32::MAX))),
-    ("log.retention.hours", |s| Int(&mut s.log_retention_hours, -1..=i64::from(i32::MAX))),
-    ("log.retention.bytes", |s| Long(&mut s.log_retention_bytes, LIMIT)),
-    ("log.retention.check.interval.ms", |s| Long(&mut s.log_retention_check_interval_ms, POSITIVE)),
-    ("log.cleaner.backoff.ms", |s| Long(&mut s.log_cleaner_backoff_ms, POSITIVE)),
-    ("katomic.proposal.timeout.ms", |s| Long(&mut s.proposal_timeout_ms, 100..=600_000)),
-    ("katomic.transfer.drain.ms", |s| Long(&mut s.transfer_drain_ms, 0..=60_000)),
-    ("katomic.slow.request.ms", |s| Long(&mut s.slow_request_ms, 0..=3_600_000)),
-    ("transaction.version", |s| Int(&mut s.transaction_version, 0..=2)),
-    ("replica.selector.class", |s| OneOf(&mut s.replica_selector_class, REPLICA_SELECTORS)),
-    ("outbox.fused.enabled", |s| Flag(&mut s.outbox_fused_enabled)),
-    ("outbox.fused.prefix", |s| Text(&mut s.outbox_fused_prefix, 1..=200)),
-    ("outbox.fused.flush.ms", |s| Long(&mut s.outbox_fused_flush_ms, 1..=60_000)),
-    ("message.max.bytes", |s| Int(&mut s.message_max_bytes, 0..=i32::MAX as i64)),
-    ("katomic.threads.network", |s| Int(&mut s.threads_network, 0..=1024)),
-    ("katomic.threads.realtime", |s| Flag(&mut s.threads_realtime)),
-    ("katomic.proxy", |s| Flag(&mut s.proxy)),
-    ("katomic.fetch.lockstep", |s| Flag(&mut s.fetch_lockstep)),
-    ("katomic.feature.level.max", |s| Int(&mut s.feature_level_max, 0..=u16::MAX as i64)),
-    ("katomic.produce.validation", |s| OneOf(&mut s.produce_validation, PRODUCE_VALIDATIONS)),
-    ("katomic.scrub.bytes.per.second", |s| Long(&mut s.scrub_bytes_per_second, 0..=1 << 40)),
-    ("katomic.raft.heartbeat.interval.ms", |s| Long(&mut s.raft_heartbeat_interval_ms, 10..=250)),
-    ("katomic.raft.election.timeout.ms", |s| Long(&mut s.raft_election_timeout_ms, 800..=60_000)),
-    ("katomic.retention.paused", |s| Flag(&mut s.retention_paused)),
-];
-
 #[cfg(test)]
 mod tests {
+    use super::table::rows;
+    use super::text::Place::{self, Flag, Int, Long, OneOf, Text, Unset};
     use super::*;
 
     impl Settings {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Settings;
-use super::added::{Added, LEADERS_PREFERENCE, NETWORK_OUT};
+use super::table::{LEADERS_PREFERENCE, NETWORK_OUT};
 use crate::config::cluster::StartProperties;
 use crate::config::leader_preference::LeaderPreference;
 use crate::config::security::{Given, of_listener};
@@ -24,18 +24,7 @@ pub struct Others {
     pub(in crate::config) needs_seeds: bool,
     /// Which of the settings for retention were given.
     pub(in crate::config) given_retention: std::collections::BTreeSet<&'static str>,
-    pub(crate) added: Added,
     pub(crate) at_start: StartProperties,
-}
-
-impl Others {
-    /// Replaces the settings that a reload does not change.
-    pub(super) fn keeping(self, added: &Added) -> Self {
-        let Added { handover_enable, leaders_preference, network_out_bytes_per_second, reads_spread, .. } = self.added;
-        let kept = added.clone();
-        let added = Added { handover_enable, leaders_preference, network_out_bytes_per_second, reads_spread, ..kept };
-        Self { added, ..self }
-    }
 }
 
 /// Returns the broker settings that are kept in [`Others::defaults`].

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
+use super::table::{LIMIT, POSITIVE, Row};
 use super::text::Place::{Flag, Long, OneOf, Secret, Text, Unset};
-use super::{LIMIT, POSITIVE, Row};
 use crate::config::ConfigError;
 
 /// Values of `katomic.store.credentials.source`. All but `environment` and `container` are Redpanda's.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use super::Settings;
 use super::other_names::default_names;
-use super::{Settings, rows};
+use super::table::rows;
 use crate::config::leader_preference::{self, LeaderPreference};
 use crate::config::{ConfigError, boolean};
 use crate::types::settings::names::{self, Accepted, BROKER_NAMES};

@@ -129,7 +129,7 @@ impl Follower {
     pub async fn step(&mut self, api: &Api, topic: TopicId) -> Result<(), String> {
         let partition = TopicPartition { topic, partition: 0 };
         let partitions = vec![FetchPartition { partition, from: Offset(self.view.end), bytes_max: FETCH_BYTES_MAX }];
-        let found = api.reader.look_up_stable(&partitions).pop();
+        let found = api.reader.look_up(&partitions).pop();
         let Some(stable) = found.and_then(|it| Some(it.bounds?.log_start_offset.0..it.last_stable_offset.0)) else {
             // The topic is just being created or deleted.
             sleep(PAUSE).await;

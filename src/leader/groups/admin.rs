@@ -1,4 +1,4 @@
-//! Handles ListGroups, DescribeGroups, ConsumerGroupDescribe, DeleteGroups and OffsetDelete, like Kafka's
+//! Lists groups, and handles DescribeGroups, ConsumerGroupDescribe, DeleteGroups and OffsetDelete, like Kafka's
 //! `GroupMetadataManager` and `OffsetMetadataManager`.
 //!
 //! A group exists if it has members, a generation or committed offsets. One that has only offsets is Empty, and its
@@ -55,13 +55,6 @@ impl GroupHandler<'_> {
     /// Routes a group administration request.
     pub fn administer_groups(&mut self, cx: &mut EventContext<'_>, token: Token, request: Request) {
         match request {
-            Request::ListGroups => {
-                let mut groups: Vec<ListedGroup> = self.groups.iter().map(listed).collect();
-                groups.extend(self.groups.consumers().map(listed_consumers));
-                groups.extend(self.queues.list(cx.machine));
-                groups.sort_by(|one, other| one.id.cmp(&other.id));
-                cx.reply(token, Response::Groups(groups));
-            }
             Request::DescribeGroups(ids) => {
                 let described = ids.iter().map(|id| self.describe(cx.machine, id)).collect();
                 cx.reply(token, Response::Described(described));

@@ -225,7 +225,7 @@ impl Groups {
         // An empty group takes either protocol.
         self.forget(id);
         self.reserve_slot()?;
-        let mut group = Group::new(Arc::clone(id), now.wall_ms);
+        let mut group = Group::new(Arc::clone(id));
         let Self { settings, shared, .. } = self;
         shared.bytes += group.bytes;
         Context { now, settings, shared, out: &mut Vec::new() }.track_empty(&mut group);
@@ -455,6 +455,7 @@ impl Groups {
     }
 
     /// Returns views of all classic groups, ordered by id.
+    #[cfg(test)]
     pub fn iter(&self) -> impl Iterator<Item = GroupView<'_>> {
         self.table.values().map(GroupView::new)
     }

@@ -33,7 +33,7 @@ impl Groups {
 
     /// Loads a classic group. A rebalance that was under way starts again with its join phase.
     fn load_classic(&mut self, now: Now, id: &Arc<str>, header: &ClassicHeader, stored: &StoredGroup) {
-        let mut group = Group::new(Arc::clone(id), now.wall_ms);
+        let mut group = Group::new(Arc::clone(id));
         group.generation = header.generation;
         group.assigned_generation = header.assigned_generation;
         group.protocol_type.clone_from(&header.protocol_type);
@@ -95,7 +95,7 @@ impl Groups {
             |staged| GroupChange { group: Arc::clone(id), staged, members: Vec::new(), action: GroupAction::Stage };
         let (mut entries, mut entry, mut entry_bytes) = (VecDeque::new(), starting_at(0), 0);
         for (number, member) in members.into_iter().enumerate() {
-            let bytes = postcard::experimental::serialized_size(&member).expect("a member can be encoded");
+            let bytes = postcard::serialized_size(&member).expect("a member can be encoded");
             if entry_bytes > 0 && entry_bytes + bytes > self.settings.entry_bytes_max {
                 entries.push_back(std::mem::replace(&mut entry, starting_at(number)));
                 entry_bytes = 0;

@@ -29,11 +29,6 @@ impl<'a> GroupView<'a> {
         self.group.state.name()
     }
 
-    /// Returns the time of the last state change (wall clock, ms).
-    pub fn state_since_ms(self) -> i64 {
-        self.group.state_since_ms
-    }
-
     /// Returns the protocol type, such as `consumer` or `connect`; `None` before the first member.
     pub fn protocol_type(self) -> Option<&'a Arc<str>> {
         self.group.protocol_type.as_ref()
@@ -50,6 +45,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Returns the group leader's member id.
+    #[cfg(test)]
     pub fn leader(self) -> Option<&'a Arc<str>> {
         self.group.leader.as_ref()
     }
@@ -131,15 +127,5 @@ impl<'a> MemberView<'a> {
     /// Returns its assignment.
     pub fn assignment(self) -> &'a Bytes {
         &self.member.assignment
-    }
-
-    /// Returns its session timeout.
-    pub fn session_timeout_ms(self) -> u64 {
-        self.member.session_timeout_ms
-    }
-
-    /// Returns its rebalance timeout.
-    pub fn rebalance_timeout_ms(self) -> u64 {
-        self.member.rebalance_timeout_ms
     }
 }

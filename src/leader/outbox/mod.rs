@@ -46,7 +46,6 @@ use std::sync::Arc;
 
 use super::groups::Assigned;
 use super::request::{Caller, ClientKey, OffsetFetch, Token};
-pub use super::settings::OutboxSettings;
 use super::{Action, EventContext, Ticket};
 use crate::config::limits;
 use crate::state::Machine;

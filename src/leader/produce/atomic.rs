@@ -163,8 +163,7 @@ impl AtomicHandler<'_> {
         let keys = self.produces.dedupe.deduplicate_staged(cx, &mut writes.batches, self.stats);
         let groups: BTreeSet<Arc<str>> =
             writes.offsets.iter().map(|change| change.group.as_str().into()).collect_tree();
-        let lasts_ms =
-            cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.transactions.staging.receipt_ms);
+        let lasts_ms = cx.machine.configs().parsed("katomic.atomic.receipt.ms").unwrap_or(self.settings.receipt_ms);
         let receipt = id.map(|id| (id, present_ms.saturating_add(lasts_ms)));
         let atomic = Atomic { writes, stamp: self.proposals.next_stamp(), present_ms, receipt };
         let command = match acks.is_empty() {

@@ -16,7 +16,6 @@ impl Request {
             | Self::LeaveGroup(_)
             | Self::ConsumerGroupHeartbeat(_)
             | Self::OffsetFetch(_)
-            | Self::ListGroups
             | Self::DescribeGroups(_)
             | Self::DescribeConsumerGroups(_)
             | Self::ListTransactions
@@ -76,7 +75,6 @@ impl Request {
             | Self::LeaveGroup(_)
             | Self::ConsumerGroupHeartbeat(_)
             | Self::OffsetFetch(_)
-            | Self::ListGroups
             | Self::DescribeGroups(_)
             | Self::DescribeConsumerGroups(_)
             | Self::DeleteGroups(_)
@@ -127,7 +125,6 @@ impl Request {
             | Self::ConsumerGroupHeartbeat(_)
             | Self::OffsetCommit(_)
             | Self::OffsetFetch(_)
-            | Self::ListGroups
             | Self::DescribeGroups(_)
             | Self::DescribeConsumerGroups(_)
             | Self::DeleteGroups(_)

@@ -27,10 +27,6 @@ pub use consumer_group::{ConsumerGroupHeartbeat, ConsumerGroupStatus, TopicPatte
 pub use consumer_group::{DescribedConsumer, DescribedConsumerGroup};
 pub use transactions::{DescribedTransaction, ListedTransactions};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
-
 /// Identifies a request until it is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
@@ -64,8 +60,6 @@ pub enum Request {
     OffsetCommit(OffsetCommit),
     /// OffsetFetch of one group.
     OffsetFetch(OffsetFetch),
-    /// ListGroups, for groups with members or a generation. Groups that only have offsets are in the replicated state.
-    ListGroups,
     /// DescribeGroups.
     DescribeGroups(Vec<Arc<str>>),
     /// ConsumerGroupDescribe.
@@ -314,8 +308,6 @@ pub enum Response {
     Standing(ConsumerGroupStatus),
     /// OffsetFetch: per requested partition.
     Offsets(Vec<(TopicPartition, Result<Option<FetchedOffset>, Refusal>)>),
-    /// ListGroups, in the order of their ids.
-    Groups(Vec<ListedGroup>),
     /// DescribeGroups: per group, in order; None where there is no such group.
     Described(Vec<Option<DescribedGroup>>),
     /// ConsumerGroupDescribe: per group, in order; None where there is no such consumer group.
@@ -365,7 +357,6 @@ impl Response {
             | Response::Left(_)
             | Response::Standing(_)
             | Response::Offsets(_)
-            | Response::Groups(_)
             | Response::Described(_)
             | Response::DescribedConsumers(_)
             | Response::Trimmed(_)

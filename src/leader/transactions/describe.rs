@@ -8,15 +8,11 @@ use std::sync::Arc;
 use super::Transactions;
 use super::stage::Stage;
 use crate::leader::EventContext;
-pub use crate::leader::request::transactions::{DescribedTransaction, ListedTransactions, TransactionStatus};
+pub use crate::leader::request::transactions::{DescribedTransaction, ListedTransactions};
 use crate::leader::request::transactions::{Held, standing};
 use crate::leader::request::{Response, Token};
 use crate::state::transactions::Phase;
 use crate::types::trees::CollectTree;
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::TransactionStatus as Standing;
 
 fn held(stage: &Stage) -> Held {
     Held { producer: stage.producer, opened_ms: stage.is_live().then_some(stage.opened_wall_ms) }

@@ -94,7 +94,7 @@ impl TransactionHandler<'_> {
         }
         match request {
             Request::Produce(produce) => self.stage_produce(cx, id, caller, token, produce),
-            Request::InitProducerId(_) if !self.expiry.admits_id(cx, self.transactions, id) => {
+            Request::InitProducerId(_) if !self.expiry.admits_id(cx, self.transactions, &self.settings.budgets, id) => {
                 cx.reply(token, Response::Refused(Refusal::Overloaded));
             }
             Request::InitProducerId(init) => self.stage_handler().init_transactional(cx, id, token, &init),
@@ -123,7 +123,6 @@ impl TransactionHandler<'_> {
             | Request::ConsumerGroupHeartbeat(_)
             | Request::OffsetCommit(_)
             | Request::OffsetFetch(_)
-            | Request::ListGroups
             | Request::DescribeGroups(_)
             | Request::DescribeConsumerGroups(_)
             | Request::DeleteGroups(_)

@@ -36,11 +36,11 @@ fn open_topics(client: &mut Client) -> Result<BTreeSet<String>, Error> {
     if !client.serves(ApiKey::ListTransactions) || !client.serves(ApiKey::DescribeTransactions) {
         return Ok(topics);
     }
-    let listed = client.ask(&ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]), 0)?;
+    let listed = client.request(&ListTransactionsRequest::default().with_state_filters(vec![text("Ongoing")]), 0)?;
     check(listed.error_code, Some("ListTransactions"))?;
     for part in listed.transaction_states.chunks(IDS_PER_REQUEST) {
         let ids = part.iter().map(|it| it.transactional_id.clone()).collect();
-        let described = client.ask(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)?;
+        let described = client.request(&DescribeTransactionsRequest::default().with_transactional_ids(ids), 0)?;
         topics.extend(described.transaction_states.iter().flat_map(|it| &it.topics).map(|it| it.topic.to_string()));
     }
     Ok(topics)

@@ -12,10 +12,6 @@ pub mod purge;
 pub mod recovery;
 pub mod scheduler;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use super::peers::{catch_up, throttle};
-
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -48,23 +48,12 @@ pub fn load(checkpoint: Option<Checkpoint>) -> Result<Option<(Machine, StoredMem
     Ok(Some((machine, types::decode_membership(&members)?)))
 }
 
-/// Builds the replica from the checkpoint, and replays the committed entries after it.
+/// Builds the replica from the checkpoint, and replays the committed entries after it. It continues the log's hash.
 ///
 /// # Errors
 /// If the log does not continue the checkpoint, or an entry cannot be read. The log may end before a checkpoint that
 /// was `received` from another node.
-pub fn replay(
-    store: &LogStore,
-    segments: Segments,
-    checkpoint: Option<&(Machine, StoredMembership)>,
-    received: bool,
-    progress: &ReplayProgress,
-) -> Result<Arc<Replica>, LogError> {
-    resume(store, segments, (checkpoint, LogHash::default()), received, progress)
-}
-
-/// Does what [`replay`] does, and continues the checkpoint's log hash.
-pub(in crate::log) fn resume(
+pub(in crate::log) fn replay(
     store: &LogStore,
     segments: Segments,
     (checkpoint, hash): (Option<&(Machine, StoredMembership)>, LogHash),

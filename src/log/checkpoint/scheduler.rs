@@ -18,10 +18,6 @@ use crate::os::Instant;
 use crate::segments::Segments;
 use crate::state::command::{Command, Entry};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::CheckpointScheduler as Keeper;
-
 /// How often the task checks for failures and for a due checkpoint.
 const HOUSEKEEPING_EVERY: Duration = Duration::from_millis(200);
 /// The interval of checkpoints and purges on a nearly full disk.

@@ -24,12 +24,13 @@ use crate::state::Machine;
 use crate::state::security::rules::{self, Rules};
 use crate::types::acl::{ScramHash, USER_PREFIX};
 use crate::types::credential::Credential;
+use crate::types::encoding;
 
 /// How long a wrong proof waits for its refusal. The node asks again at once.
 const REFUSE_AFTER: Duration = Duration::from_secs(1);
 
 fn purpose(node: &Node) -> Vec<u8> {
-    postcard::to_extend(node, b"join".to_vec()).expect("a Vec takes any number of bytes")
+    encoding::appended(b"join".to_vec(), node)
 }
 
 /// The joining node's side.
@@ -82,7 +83,7 @@ impl Membership {
         let own = self.peers.super_users.get().cloned().unwrap_or_default();
         let (hash, credential) = credential_of(&first.user, own, &machine);
         let challenge = first.bound_to(&purpose(node)).challenge(hash, credential, &scram::nonce());
-        let attached = postcard::to_stdvec(&(hash, &challenge.message)).map_err(|error| error.to_string())?;
+        let attached = encoding::encoded(&(hash, &challenge.message));
         let asking = async {
             let mut link = Link::open(self.peers.clone(), None, &node.rpc, Class::Control).await?;
             link.ask(&PeerRequest::Discover, Some(attached.into()), ANSWER_WITHIN).await
@@ -113,7 +114,7 @@ mod tests {
         let credential = scram::new_credential(hash, b"secret");
         let first = || ClientFirst::parse(&prover.offer()).unwrap();
         let challenge = |node, nonce| first().bound_to(&purpose(node)).challenge(hash, credential.clone(), nonce);
-        let attached = postcard::to_stdvec(&(hash, challenge(&me, "1").message)).unwrap();
+        let attached = encoding::encoded(&(hash, challenge(&me, "1").message));
         let proof = prover.prove(&me, &attached).unwrap();
         let login = first().challenge(hash, credential.clone(), "1");
         let all = [challenge(&me, "1"), challenge(&me, "2"), challenge(&other, "1"), login];

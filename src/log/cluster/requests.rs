@@ -1,16 +1,14 @@
 //! Answers requests to join, and operators' requests that another node forwarded. They are not forwarded again,
 //! because two nodes that each take the other for the leader would loop.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::membership::{Change, Membership};
 use super::{commit_samples, departure, probe};
-use crate::log::peers::Peers;
 use crate::log::peers::message::{Answer, PeerRequest};
 use crate::log::peers::server::ClusterHandler;
+use crate::types::encoding;
 
 impl ClusterHandler for Membership {
     fn answer(&self, ask: PeerRequest, attached: Bytes) -> BoxFuture<'_, (Answer, Option<Bytes>)> {
@@ -30,19 +28,12 @@ impl ClusterHandler for Membership {
                     }
                     // `probe` reads the attachment.
                     let disk = self.transfer.sequencer.disk_status();
-                    let mut attached = postcard::to_extend(&disk, Vec::new()).expect("a Vec takes any number of bytes");
+                    let mut attached = encoding::encoded(&disk);
                     serde_json::to_writer(&mut attached, &probe::own_report(&self.peers))
                         .expect("its keys are strings");
                     (Answer::Overview(self.overview_here()), Some(attached.into()))
                 }
             }
         })
-    }
-}
-
-impl Peers {
-    #[doc(hidden)]
-    pub fn tend(&self, membership: &Arc<Membership>) {
-        self.set_cluster_handler(membership);
     }
 }

@@ -16,6 +16,7 @@ use crate::log::sequencer::{Handling, Sequencer};
 use crate::state::command::ConfigChange;
 use crate::state::link::{LinkChange, LinkUpdate};
 use crate::state::security::SecurityChange;
+use crate::types::encoding;
 use crate::types::{LogIndex, Offset, Refusal, TopicPartition};
 
 /// Why the leader refuses users, ACLs and quotas at feature level 0.
@@ -74,7 +75,7 @@ pub(in crate::log) async fn change_at(
     if leader == peers.identity().node_id {
         return change_here(sequencer, change).await;
     }
-    let attached = postcard::to_stdvec(&change).map_err(|error| error.to_string())?;
+    let attached = encoding::encoded(&change);
     let asking = async {
         let mut link = Link::to(peers.clone(), leader, &Node::default(), Class::Control).await?;
         link.ask(&PeerRequest::Security, Some(attached.into()), 2 * CHANGE_WITHIN).await

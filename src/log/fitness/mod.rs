@@ -29,9 +29,10 @@ use tokio::sync::watch;
 
 use crate::config::leader_preference::LeaderPreference;
 use crate::config::settings::Settings;
-use crate::config::settings::added::{HANDOVER_ENABLE, LEADERS_PREFERENCE};
+use crate::config::settings::table::{HANDOVER_ENABLE, LEADERS_PREFERENCE};
 use crate::os::Instant;
 use crate::state::configs::Configs;
+use crate::types::encoding;
 use followers::Followers;
 use history::History;
 use judge::{Judge, STALLED_AFTER_MS};
@@ -106,7 +107,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_extend(&(self, self.is_stopping), Vec::new()).expect("a Vec takes any number of bytes")
+        encoding::encoded(&(self, self.is_stopping))
     }
 
     pub fn decode(bytes: &[u8]) -> Option<Self> {
@@ -139,8 +140,7 @@ impl Default for HandoverSettings {
 
 impl From<&Settings> for HandoverSettings {
     fn from(settings: &Settings) -> Self {
-        let added = &settings.others.added;
-        Self { is_enabled: added.handover_enable, preference: added.leaders_preference.clone() }
+        Self { is_enabled: settings.handover_enable, preference: settings.leaders_preference.clone() }
     }
 }
 

@@ -9,10 +9,6 @@ use parking_lot::Mutex;
 
 use crate::log::entry::Node;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::AddressOverrides as Book;
-
 /// The address overrides, at most one for each member.
 #[derive(Debug, Default)]
 pub struct AddressOverrides(Mutex<BTreeMap<u64, Moved>>);

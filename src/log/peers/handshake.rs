@@ -34,6 +34,7 @@ use super::message::{self, Hello};
 use crate::log::entry::{EntryError, check_supported};
 use crate::log::fatal::Fatal;
 use crate::state::command::FeatureLevel;
+use crate::types::encoding;
 
 /// The first protocol version with capabilities.
 const VERSION_WITH_CAPABILITIES: u16 = 3;
@@ -81,7 +82,7 @@ impl Capabilities {
 
     /// Encodes the capabilities for a hello or a welcome.
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
+        encoding::encoded(self).into()
     }
 
     /// Decodes the attachment of a hello or the body of a welcome. Ignores fields that later versions append.

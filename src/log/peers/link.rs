@@ -144,6 +144,7 @@ impl Link {
 ///
 /// # Errors
 /// If the peer cannot be reached in time or refuses. The error then carries the peer's reason.
+#[cfg(test)]
 pub async fn greet(address: &str, hello: &Hello) -> io::Result<(FrameReader<OwnedReadHalf>, OwnedWriteHalf)> {
     let connecting = async { handshake(dial(address).await?, hello, Capabilities::WITHOUT_LOG).await };
     let (reader, writer, _) = in_time(connecting).await?;

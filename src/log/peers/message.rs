@@ -20,11 +20,8 @@ use super::payloads::{Change, Changed, MembershipError, Offered, Overview};
 use crate::log::raft::types::{self, LogId, RaftEntry, TypeConfig, Vote, index_and_term};
 pub use crate::log::raft::types::{Id, id_of, of_id};
 use crate::segments::{Offer, RepairRequest, Want};
+use crate::types::encoding;
 use crate::types::{LogIndex, Term};
-
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{ClusterStatus as Standing, Invitation as Founding, PeerRequest as Ask};
 
 /// The lowest protocol version that this build speaks. Each connection negotiates its own in the handshake.
 pub const VERSION: u16 = 2;
@@ -229,7 +226,7 @@ pub(crate) struct Intent {
 
 impl Intent {
     pub fn encode(&self) -> Bytes {
-        postcard::to_extend(self, Vec::new()).expect("a Vec takes any number of bytes").into()
+        encoding::encoded(self).into()
     }
 
     /// Decodes an attachment, which may be empty.
@@ -264,7 +261,7 @@ pub struct Members {
 
 /// Encodes a small message: its length as a `u32`, the message, then the attachment.
 pub fn encode<M: Serialize>(message: &M, attached: Option<Bytes>) -> Vec<Bytes> {
-    let mut encoded = postcard::to_extend(message, vec![0; 4]).expect("a Vec takes any number of bytes");
+    let mut encoded = encoding::appended(vec![0; 4], message);
     let len = u32::try_from(encoded.len() - 4).expect("small messages are small");
     encoded[..4].copy_from_slice(&len.to_le_bytes());
     std::iter::once(Bytes::from(encoded)).chain(attached).collect()
@@ -405,6 +402,7 @@ pub fn encode_appended(result: &StreamAppendResult<TypeConfig>) -> Bytes {
 ///
 /// # Errors
 /// If the bytes are not the result of an append.
+#[cfg(test)]
 pub fn decode_appended(mut body: Bytes) -> Result<StreamAppendResult<TypeConfig>, EntryError> {
     take_appended(&mut body)
 }

@@ -36,10 +36,6 @@ pub(super) mod standby;
 pub(crate) mod store_report;
 pub mod throttle;
 
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use self::addresses as book;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -378,11 +374,6 @@ impl Peers {
         let named = self.membership(|effective| effective.membership().get_node(&id).cloned()).flatten();
         let named = named.unwrap_or_else(|| known.clone());
         self.book.moved(id, &named).unwrap_or(named)
-    }
-
-    #[doc(hidden)]
-    pub fn whereabouts(&self, id: u64, known: &Node) -> Node {
-        self.current_addresses(id, known)
     }
 
     /// Returns this node's response to a discovery request.

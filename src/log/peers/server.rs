@@ -25,7 +25,7 @@ use crate::config::limits::{ACCEPT_RETRY_MS, PEER_APPENDS_MAX, PEER_CONNECTIONS_
 use crate::config::open_files::Port;
 use crate::log::raft::types::{self, LogId, TypeConfig, index_and_term};
 use crate::log::sequencer::Raft;
-use crate::os::net::{OwnedReadHalf, TcpListener, TcpStream, descriptor, keep_alive, peer_ip};
+use crate::os::net::{TcpListener, TcpStream, descriptor, keep_alive, peer_ip};
 use crate::os::tasks::spawn_boxed;
 use crate::os::{Instant, spawn_blocking};
 use crate::segments::Segments;
@@ -102,7 +102,7 @@ pub(in crate::log) async fn secure(
 async fn connection(stream: TcpStream, address: &(dyn Display + Sync), peers: &Arc<Peers>) -> io::Result<()> {
     let (_counted, socket, source) = (Counted::new(peers), descriptor(&stream), peer_ip(&stream));
     let (mut reader, mut writer) = secure(stream, address, peers.transport()).await?;
-    let (hello, caller) = hello_with_capabilities(&mut reader).await?;
+    let (hello, caller) = hello(&mut reader).await?;
     let mine = peers.features.capabilities();
     let agreement = match admit(&hello, caller, mine, peers) {
         Ok(agreement) => agreement,
@@ -154,18 +154,11 @@ async fn heartbeats(reader: FrameReader<ReadHalf>, writer: WriteHalf, peers: &Ar
     ended
 }
 
-/// Reads the hello that opens a connection.
+/// Reads the hello that opens a connection, with the caller's capabilities.
 ///
 /// # Errors
 /// If the first frame does not arrive in time, or is not a hello.
-pub async fn hello(reader: &mut FrameReader<OwnedReadHalf>) -> io::Result<Hello> {
-    Ok(hello_with_capabilities(reader).await?.0)
-}
-
-/// Reads the first frame of a connection, with the caller's capabilities.
-pub(crate) async fn hello_with_capabilities(
-    reader: &mut FrameReader<impl AsyncRead + Unpin>,
-) -> io::Result<(Hello, Capabilities)> {
+pub(crate) async fn hello(reader: &mut FrameReader<impl AsyncRead + Unpin>) -> io::Result<(Hello, Capabilities)> {
     let first = tokio::time::timeout(CONNECT_WITHIN, reader.next()).await??;
     let first = first.ok_or(io::ErrorKind::UnexpectedEof)?;
     if first.kind != message::HELLO {

@@ -23,10 +23,6 @@ use crate::log::sequencer::Sequencer;
 pub use crate::log::sequencer::in_flight::WriteLatency;
 use crate::os::Instant;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{RateController as Pace, Throttle as Giver, WriteLatency as Felt};
-
 /// How often the rate is adjusted. Under load, a window holds a few hundred writes.
 const WINDOW: Duration = Duration::from_millis(250);
 /// The minimum rate in bytes per second, unless the setting is lower. At this rate, 1 TiB takes a day and a half.

@@ -12,10 +12,6 @@ use crate::config::limits::{TAIL_ENTRY_OVERHEAD_BYTES, TAIL_PIECE_OVERHEAD_BYTES
 use crate::traces::RequestTrace;
 use crate::types::{BatchKeys, LogIndex};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::EntryCache as Tail;
-
 /// A cached entry and its size in memory.
 struct Cached {
     entry: RaftEntry,
@@ -175,6 +171,7 @@ impl EntryCache {
     }
 
     /// Returns the cache's size in memory, including overhead.
+    #[cfg(test)]
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::types::{self, Id, LogId, RaftEntry, id_of};
 use crate::segments::Checkpoint;
+use crate::types::encoding;
 
 /// How many recent hashes are kept. Replicas that are further apart are compared once they are closer.
 const HISTORY_ENTRIES: usize = 1 << 16;
@@ -62,7 +63,7 @@ impl LogHash {
 
     /// Returns the Raft data of a checkpoint: `membership`, then the hash.
     pub fn append_to(&self, membership: &[u8]) -> Bytes {
-        postcard::to_extend(&self.chain, membership.to_vec()).expect("a Vec takes any number of bytes").into()
+        encoding::appended(membership.to_vec(), &self.chain).into()
     }
 
     /// Begins a new chain at the entry that is added next.

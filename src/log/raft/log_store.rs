@@ -125,12 +125,6 @@ impl LogStore {
         Stored { committed: tail.committed, purged: tail.purged, last: tail.last }
     }
 
-    /// Returns whether the stored vote names another node as the leader. This node may then have promised not to vote.
-    pub fn has_followed(&self, me: u64) -> bool {
-        let vote = self.shared.tail.lock().vote;
-        vote.is_some_and(|vote| vote.committed && vote.leader_id.voted_for != me)
-    }
-
     /// Returns the vote that is on disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.tail.lock().vote

@@ -15,7 +15,3 @@ pub(super) mod longest_step;
 pub(crate) mod recent;
 pub mod replica;
 pub mod types;
-
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use super::sequencer::state_machine;

@@ -146,10 +146,10 @@ impl Replica {
                     self.commits.after_apply(&machine, &proposal.entry().command, &effects, &outcome);
                     (effects, outcome)
                 }
-                EntryPayload::Blank => (machine.apply_blank_with_effects(index, term), Outcome::Done),
+                EntryPayload::Blank => (machine.apply_blank(index, term), Outcome::Done),
                 EntryPayload::Membership(members) => {
                     *self.membership.lock() = StoredMembership::new(Some(entry.log_id), members.clone());
-                    (machine.apply_blank_with_effects(index, term), Outcome::Done)
+                    (machine.apply_blank(index, term), Outcome::Done)
                 }
             };
             let stored = match &entry.payload {
@@ -157,7 +157,7 @@ impl Replica {
                 EntryPayload::Normal(proposal) if level >= FeatureLevel::RESTARTS => proposal.pieces(),
                 _ => &[],
             };
-            self.segments.apply_stored(index, term, &effects, stored);
+            self.segments.apply(index, term, &effects, stored);
             self.note_changes(&effects, touched);
             let changed = effects.created.iter().map(|(topic, ..)| topic).chain(&effects.reconfigured);
             configure(&self.segments, &machine, changed);

@@ -12,6 +12,7 @@ use crate::log::entry::{self, EntryError, Members, Node, Stored};
 use crate::os::Instant;
 use crate::state::command::{Entry, Outcome};
 use crate::traces::{Moment, RequestTrace};
+use crate::types::encoding;
 use crate::types::trees::CollectTree;
 use crate::types::{LogIndex, Term};
 
@@ -256,7 +257,7 @@ pub fn encode_membership(membership: &StoredMembership) -> Bytes {
         (index.0, term.0)
     });
     let stored = (at, members_of(membership.membership()));
-    Bytes::from(postcard::to_extend(&stored, vec![WITH_DIRECTORIES]).expect("a Vec takes any number of bytes"))
+    Bytes::from(encoding::appended(vec![WITH_DIRECTORIES], &stored))
 }
 
 /// Decodes what [`encode_membership`] wrote.

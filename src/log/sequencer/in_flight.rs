@@ -17,10 +17,6 @@ use crate::os::Instant;
 use crate::state::command::Outcome;
 use crate::types::{LogIndex, Term};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::ProposalResult as Fate;
-
 /// How often a lagging segment writer is polled. It sends no notification when it catches up.
 const BEHIND_POLL: Duration = Duration::from_millis(2);
 
@@ -103,11 +99,6 @@ impl InFlight {
     /// Returns the count and total latency of the finished proposals.
     pub(crate) fn write_latency(&self) -> WriteLatency {
         WriteLatency { writes: self.ended.load(Ordering::Relaxed), micros: self.ended_micros.load(Ordering::Relaxed) }
-    }
-
-    #[doc(hidden)]
-    pub fn felt(&self) -> WriteLatency {
-        self.write_latency()
     }
 
     fn has_capacity(&self) -> bool {

@@ -15,11 +15,6 @@ impl Sequencer {
         self.in_flight.write_latency()
     }
 
-    #[doc(hidden)]
-    pub fn felt(&self) -> WriteLatency {
-        self.write_latency()
-    }
-
     /// Returns the commits of the last minutes, under this and other leaders.
     pub(in crate::log) fn commit_history(&self) -> &CommitHistory {
         &self.in_flight.history

@@ -258,13 +258,6 @@ impl Sequencer {
         self.read_ahead_bytes.load(Ordering::Relaxed) as usize
     }
 
-    /// Waits until the queue fits into what bulk leaves of the limit on proposals.
-    pub(in crate::log) async fn queue_shortened(&self) {
-        while self.state.lock().admission.is_queue_long() {
-            tokio::time::sleep(Duration::from_millis(BEHIND_POLL_MS)).await;
-        }
-    }
-
     /// Returns the recent writers, and the window of bulk.
     pub(in crate::log) fn writers(&self) -> (Vec<WriterLoad>, u64) {
         let admission = &mut self.state.lock().admission;

@@ -11,7 +11,7 @@ use super::Sequencer;
 use crate::config::limits::APPLY_ENTRIES_MAX;
 use crate::log::checkpoint::{Builder, Checkpoints, Cut};
 use crate::log::fatal::Fatal;
-pub use crate::log::raft::replica::{Item, Replica};
+pub use crate::log::raft::replica::Replica;
 use crate::log::raft::types::{LogId, StoredMembership, TypeConfig};
 use crate::types::TopicPartition;
 

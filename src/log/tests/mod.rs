@@ -427,26 +427,6 @@ async fn a_timed_out_proposal_has_an_unknown_outcome_and_may_still_be_applied() 
     node.log.shutdown().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writes_wait_for_admission_while_too_many_bytes_are_in_flight() {
-    let gate = GateDisk::new(FaultyDisk::new(8));
-    let gated: Arc<dyn Disk> = Arc::new(gate.clone());
-    let node = start(&gated).await;
-    node.create_topic().await;
-    node.log.admitted().await;
-    gate.close();
-    let body = vec![0; 1_000_000];
-    let answers: Vec<_> = (0..70).map(|_| node.log.submit(caller(), produce(&body))).collect();
-    let waited = tokio::time::timeout(Duration::from_millis(50), node.log.admitted()).await;
-    assert!(waited.is_err(), "64 MiB are in flight");
-    gate.open();
-    tokio::time::timeout(LONG, node.log.admitted()).await.expect("there is room again");
-    for receiver in answers {
-        acked(answer(receiver).await);
-    }
-    node.log.shutdown().await;
-}
-
 fn commit() -> Request {
     let member = MemberRef { group: "g".into(), member_id: "".into(), generation: -1, instance_id: None };
     let write = OffsetWrite { of: PARTITION, offset: Offset(1), leader_epoch: -1, metadata: "".into() };
@@ -463,7 +443,7 @@ async fn a_full_disk_refuses_writes_and_recovers_when_space_returns() {
     // Room for what the log still writes, but below the floor for more.
     faulty.set_capacity(used + (8 << 20));
     until_async("low space is noticed", async || node.segments.is_full()).await;
-    node.log.admitted().await;
+    node.log.takes_requests().await;
     assert_eq!(node.ask(produce(b"refused")).await, Some(Response::Refused(Refusal::StorageError)));
     assert_eq!(node.ask(commit()).await, Some(Response::Refused(Refusal::StorageError)));
     faulty.set_capacity(used + FREE_BYTES_MIN * 3 / 2);
@@ -472,7 +452,7 @@ async fn a_full_disk_refuses_writes_and_recovers_when_space_returns() {
     assert_eq!(node.ask(commit()).await, Some(Response::Parts(vec![Ok(())])), "who reads on saves its place");
     assert_eq!(node.records(), [b"before".to_vec()], "reads go on");
     faulty.set_capacity(u64::MAX);
-    tokio::time::timeout(LONG, node.segments.until_room()).await.expect("space is noticed");
+    until_async("space is noticed", async || !node.segments.is_full()).await;
     assert_eq!(node.produce(b"after").await, 1);
     node.log.shutdown().await;
 }
@@ -571,8 +551,8 @@ async fn a_checkpoint_does_not_wait_for_entries_applied_after_it_began() {
     node.produce(b"in it").await;
     let (cut, _) = node.log.read(Machine::applied).expect("something is applied");
     let (now_durable, durable) = tokio::sync::watch::channel(cut.0);
-    let before = snapshot::Written::before(None);
-    let checkpoints = snapshot::Checkpoints::new(node.log.node.replica.clone(), durable, None, before);
+    let before = checkpoint::Written::before(None);
+    let checkpoints = checkpoint::Checkpoints::new(node.log.node.replica.clone(), durable, None, before);
     // Begun here and not by a task, which might run after the next record.
     let mut taking = std::pin::pin!(checkpoints.take());
     let early = tokio::time::timeout(Duration::from_millis(50), &mut taking).await;

@@ -16,6 +16,7 @@ use crate::log::peers::handshake::Capabilities;
 use crate::log::peers::message::{self, Answer, Class, Hello, PeerRequest};
 use crate::state::command::{Command, FeatureLevel};
 use crate::state::offsets_topic::view;
+use crate::types::encoding;
 use crate::types::{RecordBatch, records};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/log/tests/samples");
@@ -163,7 +164,7 @@ async fn a_released_log_with_transaction_chunks_hand_overs_and_a_removed_member_
     assert_eq!(count(|command| matches!(command, Command::TxnChunk(_))), 4);
     assert_eq!(count(|command| matches!(command, Command::HandOver(_))), 2);
     for entry in &entries {
-        let stored = entry::concat(&raft_types::encode(entry));
+        let stored = entry::concat(&types::encode(entry));
         if let Stored::Command(command) = entry::decode_stored(stored.clone()).unwrap() {
             assert_eq!(entry::concat(&entry::encode(&command)), stored, "this build writes the same bytes");
         }
@@ -384,7 +385,7 @@ impl Decoded {
                 let mut pieces = vec![result.clone()];
                 if body.len() > result.len() {
                     let report: Report = postcard::from_bytes(&body[result.len()..]).unwrap();
-                    pieces.push(Bytes::from(postcard::to_extend(&report, Vec::<u8>::new()).unwrap()));
+                    pieces.push(Bytes::from(encoding::encoded(&report)));
                 }
                 pieces
             }

@@ -55,7 +55,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         // The suite applies entries that no log holds.
         let (sender, durable) = watch::channel(u64::MAX);
         let checkpoints = Arc::new(Checkpoints::new(replica.clone(), durable, None, Written::before(None)));
-        let lease = Arc::new(crate::log::raft::lease::Lease::new(1, false));
+        let lease = Arc::new(crate::log::raft::lease::Lease::new(1));
         let sequencer = Sequencer::new(replica.clone(), Leader::new(settings()), lease, meters, Duration::from_secs(1));
         let machine = StateMachine { replica, sequencer, checkpoints, fatal, wake: Arc::new(|_| ()) };
         Ok((Guard { segments, store: store.clone(), _durable: sender }, store, machine))
@@ -72,7 +72,6 @@ async fn the_raft_storage_passes_openrafts_test_suite() {
 async fn a_gap_in_the_applied_entries_is_fatal() {
     let (guard, ..) = Builder.build().await.unwrap();
     let replica = Replica::new(Machine::default(), guard.segments.clone(), Default::default());
-    let entry =
-        |index| RaftEntry { log_id: raft_types::log_id(LogIndex(index), Term(1)), payload: EntryPayload::Blank };
+    let entry = |index| RaftEntry { log_id: types::log_id(LogIndex(index), Term(1)), payload: EntryPayload::Blank };
     replica.apply(vec![(entry(0), None), (entry(2), None)], |_| ());
 }

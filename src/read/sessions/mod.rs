@@ -31,10 +31,6 @@ use crate::types::{Offset, TopicId};
 pub use session::Session;
 pub(crate) use watched::{Checked, Watched};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{PartitionSummary as Told, SessionRequest as Asked};
-
 /// The session id that stands for none.
 pub const NO_SESSION: i32 = 0;
 /// The epoch of a full fetch that creates a session.
@@ -139,19 +135,11 @@ impl Sessions {
     }
 
     /// Applies a fetch to its session. Returns the context for [`Sessions::answer`] and the partitions to read.
+    /// Another principal's session is not found.
     ///
     /// # Errors
     /// If an incremental fetch does not continue its session.
-    pub fn begin(
-        &self,
-        requested: SessionRequest,
-        now: Instant,
-    ) -> Result<(FetchContext, Vec<(Named, Wanted)>), SessionError> {
-        self.begin_as("", requested, now)
-    }
-
-    /// Does what [`Sessions::begin`] does, for a principal. Another principal's session is not found.
-    pub(crate) fn begin_as(
+    pub(crate) fn begin(
         &self,
         owner: &str,
         requested: SessionRequest,
@@ -196,22 +184,11 @@ impl Sessions {
     /// Creates or updates the session when the fetch is answered. Returns the session id, or [`NO_SESSION`].
     ///
     /// `answers` has one element per partition that was read. For an incremental fetch, unchanged ones are removed.
+    /// A new session belongs to `owner`.
     ///
     /// # Errors
     /// If a later fetch has advanced the session meanwhile.
-    pub fn answer<A>(
-        &self,
-        context: FetchContext,
-        requested: impl Iterator<Item = (Named, Wanted)>,
-        answers: &mut Vec<A>,
-        summary: impl Fn(&A) -> PartitionSummary,
-        now: Instant,
-    ) -> Result<i32, SessionError> {
-        self.answer_as(("", context, Watched::default()), requested, answers, summary, now)
-    }
-
-    /// Does what [`Sessions::answer`] does. A new session belongs to the principal.
-    pub(crate) fn answer_as<A>(
+    pub(crate) fn answer<A>(
         &self,
         (owner, context, watched): (&str, FetchContext, Watched),
         requested: impl Iterator<Item = (Named, Wanted)>,

@@ -33,11 +33,6 @@ pub struct Session {
     pub(super) checked: Option<Checked>,
 }
 
-// `Session` was released as unwind safe. A watch only collects changes, and the conditions are only compared.
-impl std::panic::RefUnwindSafe for Watch {}
-impl std::panic::RefUnwindSafe for Checked {}
-impl std::panic::UnwindSafe for Checked {}
-
 /// What a session remembers of a partition.
 #[derive(Debug)]
 struct CachedPartition {

@@ -29,13 +29,13 @@ fn answer(
 ) -> Result<(i32, Vec<i32>), SessionError> {
     let mut answers: Vec<i32> = asked.iter().map(|((_, partition), _)| *partition).collect();
     let told = |_: &i32| PartitionSummary { high_watermark, log_start_offset: 0, records: false, insists: false };
-    let id = sessions.answer(context, asked.into_iter(), &mut answers, told, now)?;
+    let id = sessions.answer(("", context, Watched::default()), asked.into_iter(), &mut answers, told, now)?;
     Ok((id, answers))
 }
 
 /// A session of so many partitions; None if there was no room.
 fn begin(sessions: &Sessions, partitions: usize, now: Instant) -> Option<i32> {
-    let begun = sessions.begin(fetch(NO_SESSION, 0, all(partitions)), now).unwrap();
+    let begun = sessions.begin("", fetch(NO_SESSION, 0, all(partitions)), now).unwrap();
     let (id, answers) = answer(sessions, begun, 0, now).unwrap();
     assert_eq!(answers.len(), partitions);
     (id != NO_SESSION).then_some(id)
@@ -53,12 +53,12 @@ fn a_new_fetch_session_evicts_an_idle_one_or_an_old_and_smaller_one() {
     assert_eq!(begin(&sessions, 9, start), None, "both are new");
     let later = start + LONG;
     for id in [small, large] {
-        sessions.begin(fetch(id, 1, Vec::new()), later).unwrap();
+        sessions.begin("", fetch(id, 1, Vec::new()), later).unwrap();
     }
     assert_eq!(begin(&sessions, 1, later), None, "both are in use and none is smaller");
     let second = begin(&sessions, 2, later).unwrap();
     assert_eq!([small, large, second].map(|id| exists(&sessions, id)), [false, true, true]);
-    sessions.begin(fetch(second, 1, Vec::new()), later + LONG).unwrap();
+    sessions.begin("", fetch(second, 1, Vec::new()), later + LONG).unwrap();
     let third = begin(&sessions, 1, later + LONG).unwrap();
     assert_eq!([large, second, third].map(|id| exists(&sessions, id)), [false, true, true], "whatever its size");
     assert_eq!(sessions.sizes(), (2, 3));
@@ -72,9 +72,9 @@ fn a_fetch_session_that_exceeds_the_total_partition_limit_is_closed() {
     let first = begin(&sessions, FETCH_SESSION_PARTITIONS_MAX - 2, now).unwrap();
     assert_eq!(begin(&sessions, 3, now), None);
     let second = begin(&sessions, 1, now).unwrap();
-    sessions.begin(fetch(second, 1, all(2)), now).unwrap();
+    sessions.begin("", fetch(second, 1, all(2)), now).unwrap();
     assert_eq!(sessions.sizes(), (2, FETCH_SESSION_PARTITIONS_MAX));
-    let error = sessions.begin(fetch(second, 2, all(3)), now).unwrap_err();
+    let error = sessions.begin("", fetch(second, 2, all(3)), now).unwrap_err();
     assert_eq!((error, sessions.sizes()), (SessionError::NotFound, (1, FETCH_SESSION_PARTITIONS_MAX - 2)));
     assert!(exists(&sessions, first));
 }
@@ -83,11 +83,11 @@ fn a_fetch_session_that_exceeds_the_total_partition_limit_is_closed() {
 fn a_fetch_session_never_caches_an_overlong_topic_name() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let long = |bytes: usize| vec![((TopicKey::Name("x".repeat(bytes).into()), 0), wanted(0))];
-    let begun = sessions.begin(fetch(NO_SESSION, 0, long(TOPIC_NAME_BYTES_MAX + 1)), now).unwrap();
+    let begun = sessions.begin("", fetch(NO_SESSION, 0, long(TOPIC_NAME_BYTES_MAX + 1)), now).unwrap();
     assert_eq!(answer(&sessions, begun, 0, now), Ok((NO_SESSION, vec![0])));
-    let begun = sessions.begin(fetch(NO_SESSION, 0, long(TOPIC_NAME_BYTES_MAX)), now).unwrap();
+    let begun = sessions.begin("", fetch(NO_SESSION, 0, long(TOPIC_NAME_BYTES_MAX)), now).unwrap();
     let (id, _) = answer(&sessions, begun, 0, now).unwrap();
-    let grown = sessions.begin(fetch(id, 1, long(TOPIC_NAME_BYTES_MAX + 1)), now);
+    let grown = sessions.begin("", fetch(id, 1, long(TOPIC_NAME_BYTES_MAX + 1)), now);
     assert_eq!(grown.unwrap_err(), SessionError::NotFound);
     assert_eq!(sessions.sizes(), (0, 0));
 }
@@ -96,11 +96,11 @@ fn a_fetch_session_never_caches_an_overlong_topic_name() {
 fn a_waiting_fetch_overtaken_in_its_session_gets_invalid_fetch_session_epoch() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 2, now).unwrap();
-    let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
-    let next = sessions.begin(fetch(id, 2, all(3)), now).unwrap();
+    let waits = sessions.begin("", fetch(id, 1, Vec::new()), now).unwrap();
+    let next = sessions.begin("", fetch(id, 2, all(3)), now).unwrap();
     assert_eq!(answer(&sessions, waits, 7, now), Err(SessionError::Epoch));
     assert_eq!(answer(&sessions, next, 7, now), Ok((id, vec![0, 1, 2])), "the bounds were told to nobody");
-    let next = sessions.begin(fetch(id, 3, Vec::new()), now).unwrap();
+    let next = sessions.begin("", fetch(id, 3, Vec::new()), now).unwrap();
     assert_eq!(answer(&sessions, next, 7, now), Ok((id, vec![])));
 }
 
@@ -108,9 +108,9 @@ fn a_waiting_fetch_overtaken_in_its_session_gets_invalid_fetch_session_epoch() {
 fn a_fetch_that_waits_while_its_session_loses_all_partitions_is_refused() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 2, now).unwrap();
-    let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
+    let waits = sessions.begin("", fetch(id, 1, Vec::new()), now).unwrap();
     let nothing = SessionRequest { forgotten: vec![named(0), named(1)], ..fetch(id, 2, Vec::new()) };
-    let (context, asked) = sessions.begin(nothing, now).unwrap();
+    let (context, asked) = sessions.begin("", nothing, now).unwrap();
     assert!(matches!(context, FetchContext::Sessionless) && asked.is_empty());
     assert_eq!(answer(&sessions, waits, 7, now), Err(SessionError::Epoch));
 }
@@ -119,10 +119,10 @@ fn a_fetch_that_waits_while_its_session_loses_all_partitions_is_refused() {
 fn a_waiting_fetch_is_still_answered_after_its_session_is_closed() {
     let (sessions, now) = (Sessions::new(9), Instant::now());
     let id = begin(&sessions, 1, now).unwrap();
-    let waits = sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
-    sessions.begin(fetch(id, FINAL_EPOCH, Vec::new()), now).unwrap();
+    let waits = sessions.begin("", fetch(id, 1, Vec::new()), now).unwrap();
+    sessions.begin("", fetch(id, FINAL_EPOCH, Vec::new()), now).unwrap();
     assert_eq!(answer(&sessions, waits, 7, now), Ok((id, vec![0])));
-    assert_eq!(sessions.begin(fetch(id, 2, Vec::new()), now).unwrap_err(), SessionError::NotFound);
+    assert_eq!(sessions.begin("", fetch(id, 2, Vec::new()), now).unwrap_err(), SessionError::NotFound);
     assert_eq!(sessions.sizes(), (0, 0));
 }
 
@@ -131,8 +131,8 @@ fn a_fetch_session_epoch_wraps_to_1() {
     let (sessions, now) = (Sessions::new(1), Instant::now());
     let id = begin(&sessions, 1, now).unwrap();
     sessions.cache.lock().find(id).unwrap().lock().epoch = i32::MAX;
-    sessions.begin(fetch(id, i32::MAX, Vec::new()), now).unwrap();
-    sessions.begin(fetch(id, 1, Vec::new()), now).unwrap();
+    sessions.begin("", fetch(id, i32::MAX, Vec::new()), now).unwrap();
+    sessions.begin("", fetch(id, 1, Vec::new()), now).unwrap();
 }
 
 #[test]
@@ -144,11 +144,11 @@ fn an_incremental_fetch_gets_only_the_partitions_that_changed_or_that_it_names()
     watched.at_end = vec![Some(of(0).topic); 9];
     let told = |(): &()| PartitionSummary { high_watermark: 0, log_start_offset: 0, records: false, insists: false };
     let full = ("", FetchContext::Full { by_id: false }, watched);
-    let id = sessions.answer_as(full, all(9).into_iter(), &mut vec![(); 9], told, now).unwrap();
-    assert_eq!(sessions.begin(fetch(id, 1, Vec::new()), now).unwrap().1, []);
+    let id = sessions.answer(full, all(9).into_iter(), &mut vec![(); 9], told, now).unwrap();
+    assert_eq!(sessions.begin("", fetch(id, 1, Vec::new()), now).unwrap().1, []);
     waiters.wake(&[of(3), of(8)]);
     let next = SessionRequest { forgotten: vec![named(8)], ..fetch(id, 2, vec![(named(5), wanted(7))]) };
-    assert_eq!(sessions.begin(next, now).unwrap().1, [(named(3), wanted(0)), (named(5), wanted(7))]);
+    assert_eq!(sessions.begin("", next, now).unwrap().1, [(named(3), wanted(0)), (named(5), wanted(7))]);
     assert_eq!(waiters.count(), 8);
     sessions.end(id);
     assert_eq!(waiters.count(), 0);

@@ -19,6 +19,7 @@ use super::{ReadBatches, SegmentError, Segments};
 use crate::disk::File;
 use crate::store::{BLOCK_BYTES, Cache};
 use crate::types::checksum::crc32c;
+use crate::types::encoding;
 use crate::types::{LogIndex, Offset, TopicPartition};
 pub(crate) use local::LocalLimits;
 pub(crate) use upload::{Active, Sealed, Upload};
@@ -26,7 +27,7 @@ pub(crate) use upload::{Active, Sealed, Upload};
 /// Returns a checksum of everything that the metadata says of a segment's files.
 pub(super) fn digest(segment: &Segment) -> u32 {
     let files = (segment, segment.compacted.written_by, segment.compacted.crc);
-    crc32c(&postcard::to_stdvec(&files).expect("plain data encodes into a growing vector"))
+    crc32c(&encoding::encoded(&files))
 }
 
 impl Shared {

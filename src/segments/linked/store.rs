@@ -26,6 +26,7 @@ use crate::segments::format::offset_index::read_exact;
 use crate::segments::manifest::{Manifest, WriteError};
 use crate::types::TopicPartition;
 use crate::types::checksum::crc32c;
+use crate::types::encoding;
 use crate::types::trees::CollectTree;
 
 pub(super) const LINK: &str = "wal";
@@ -149,7 +150,7 @@ impl Linked {
     fn write_list(&self, number: u64, list: &List) -> Result<(), WriteError> {
         let temporary = path(&self.dir, number, TEMPORARY);
         let failed = |source, sync| WriteError { path: temporary.clone(), source, sync };
-        let body = postcard::to_stdvec(list).expect("plain data encodes into a growing vector");
+        let body = encoding::encoded(list);
         let write = || {
             let file = self.disk.open(&temporary, true)?;
             file.set_len(0)?;

@@ -150,6 +150,7 @@ impl Segments {
     ///
     /// # Errors
     /// `OffsetOutOfRange` below the log start or above the high watermark.
+    #[cfg(test)]
     pub fn read_memory(
         &self,
         partition: TopicPartition,

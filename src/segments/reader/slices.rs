@@ -56,15 +56,11 @@ impl FileRange {
         crate::segments::format::offset_index::read_exact(&*self.file, buf, self.position)
     }
 
-    /// Sends as much as a non-blocking socket accepts, removes it from the range, and returns its length.
+    /// Sends what a non-blocking socket accepts, up to `bytes_max`. Removes it from the range, and returns its length.
     ///
     /// # Errors
     /// `WouldBlock` if the socket's buffer is full, or any other error of the file or the socket.
-    pub fn send(&mut self, socket: BorrowedFd<'_>) -> io::Result<usize> {
-        self.send_at_most(socket, usize::MAX)
-    }
-
-    pub(crate) fn send_at_most(&mut self, socket: BorrowedFd<'_>, bytes_max: usize) -> io::Result<usize> {
+    pub(crate) fn send(&mut self, socket: BorrowedFd<'_>, bytes_max: usize) -> io::Result<usize> {
         let sent = match self.file.send(socket, self.position, self.len.min(bytes_max)) {
             Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
             sent => sent,

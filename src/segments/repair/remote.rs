@@ -10,6 +10,7 @@ use crate::segments::format::segment::{Compacted, Segment, SegmentName};
 use crate::segments::format::walk::Source;
 use crate::segments::reader::Reading;
 use crate::segments::{SegmentError, Segments};
+use crate::types::encoding;
 use crate::types::{LogIndex, TopicPartition};
 
 /// The other replicas of the cluster.
@@ -137,6 +138,6 @@ impl Segments {
         };
         let compacted_by = segments.iter().map(|(_, compacted)| LogIndex(compacted.by)).max();
         let listing = Listing { applied: self.visible().max(compacted_by)?, segments };
-        Some(postcard::to_extend(&listing, Vec::new()).expect("a Vec takes any number of bytes").into())
+        Some(encoding::encoded(&listing).into())
     }
 }

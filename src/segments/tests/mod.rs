@@ -298,7 +298,7 @@ fn stored(effects: &Effects) -> Vec<Bytes> {
 }
 
 fn follow(segments: &Segments, step: &Step) {
-    segments.apply_stored(step.index, term_at(step.index), &step.effects, &stored(&step.effects));
+    segments.apply(step.index, term_at(step.index), &step.effects, &stored(&step.effects));
     let created = step.effects.created.iter().map(|(topic, _, _)| topic);
     for topic in created.chain(&step.effects.reconfigured) {
         segments.configure(*topic, &step.settings);

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::limits::FREE_BYTES_MIN;
-use crate::testing::{PATIENCE, until};
+use crate::testing::until;
 
 /// Sets the capacity of a disk so that this much is free.
 pub(super) fn leave_free(disk: &FaultyDisk, bytes: u64) {
@@ -25,7 +25,7 @@ fn the_minimum_free_space_grows_with_the_checkpoint_also_before_it_is_written_an
     leave_free(&world.disk, FREE_BYTES_MIN + (1 << 20));
     until("the disk is looked at", || world.segments.room_bytes() == 1 << 20);
     let metadata = Bytes::from(vec![0; 10 << 20]);
-    world.segments.apply_stored(world.next_index(), Term(1), &Effects::default(), &[metadata]);
+    world.segments.apply(world.next_index(), Term(1), &Effects::default(), &[metadata]);
     until("the state may have grown by that much", || world.segments.is_out_of_space());
 
     checkpoint_with_state(&world, 10 << 20).unwrap();
@@ -78,8 +78,7 @@ fn segment_writes_lose_nothing_on_a_full_disk_and_resume_when_space_returns() {
     world.assert_reads_as_expected();
     assert_eq!(world.segments.failure(), None);
     world.disk.set_capacity(u64::MAX);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, world.segments.until_room()).await }).unwrap();
+    until("the space is seen", || !world.segments.is_full());
     world.flush();
     assert!(!world.segments.is_full());
     world.assert_reads_as_expected();

@@ -3,7 +3,7 @@
 //! It gathers the batches of each partition, and writes them with few calls and no fsync. A restart writes them
 //! again from the Raft log, so the files must depend only on that log, and not on how the writes were grouped.
 //!
-//! On a full disk the writer keeps its batches and retries, and no writes are admitted (`Segments::is_full`). Any other
+//! On a full disk the writer keeps its batches and retries, and no writes are admitted (`is_out_of_space`). Any other
 //! error stops the node (`Segments::failure`).
 
 mod archive;

@@ -1,6 +1,6 @@
 //! The job queue from apply to the segment writer, in log order, and the writer's shared state.
 //!
-//! Apply never waits here. Instead, request admission limits the unwritten bytes (`Segments::is_full`). The writer
+//! Apply never waits here. Instead, request admission limits the unwritten bytes (`Segments::is_behind`). The writer
 //! lingers briefly unless many bytes or an urgent job, such as a checkpoint, are queued. The data is already durable in
 //! the Raft log and readable in the tails, so fewer and larger writes are better.
 
@@ -9,7 +9,6 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -194,8 +193,6 @@ pub(in crate::segments) struct Queue {
     /// Whether some files can be removed once the next manifest is durable.
     pub(super) awaiting_manifest: AtomicBool,
     failure: OnceLock<String>,
-    /// The tasks that wait for `is_full` to become false, without duplicates.
-    waiters: Mutex<Vec<Waker>>,
 }
 
 impl Queue {
@@ -217,7 +214,6 @@ impl Queue {
             uncopied_bytes: AtomicU64::new(0),
             awaiting_manifest: AtomicBool::new(false),
             failure: OnceLock::new(),
-            waiters: Mutex::default(),
         }
     }
 
@@ -293,19 +289,15 @@ impl Queue {
     pub(in crate::segments) fn close(&self) {
         self.waiting.lock().closed = true;
         self.wake.notify_all();
-        self.wake_waiting();
     }
 
     /// Records that the writer has written this many bytes.
     pub(in crate::segments) fn written(&self, bytes: usize) {
         self.unwritten.fetch_sub(bytes, Ordering::Relaxed);
-        self.wake_if_not_full();
     }
 
     pub(super) fn set_pinned(&self, bytes: usize) {
-        if self.pinned.swap(bytes, Ordering::Relaxed) > bytes {
-            self.wake_if_not_full();
-        }
+        self.pinned.store(bytes, Ordering::Relaxed);
     }
 
     /// Records whether the last write failed because the disk is full.
@@ -315,7 +307,6 @@ impl Queue {
                 true => tracing::warn!("no space left for segments: writes are refused until space is freed"),
                 false => tracing::info!("segments can be written again"),
             }
-            self.wake_if_not_full();
         }
     }
 
@@ -343,8 +334,6 @@ impl Queue {
                 false => tracing::info!(free_bytes, "enough disk space is free again"),
             }
         }
-        // Wake waiters even if `low_space` is unchanged: batches may have used up the headroom since the last check.
-        self.wake_if_not_full();
     }
 
     /// Returns the bytes that may still be admitted, counting their copy in the Raft log. It can be negative.
@@ -375,34 +364,9 @@ impl Queue {
     }
 
     /// Returns whether nothing more should be admitted.
+    #[cfg(test)]
     pub(in crate::segments) fn is_full(&self) -> bool {
         self.is_behind() || self.is_out_of_space() || self.failure.get().is_some()
-    }
-
-    fn wake_if_not_full(&self) {
-        if !self.is_full() {
-            self.wake_waiting();
-        }
-    }
-
-    fn wake_waiting(&self) {
-        std::mem::take(&mut *self.waiters.lock()).into_iter().for_each(Waker::wake);
-    }
-
-    /// Waits until the queue is not full, the writer has failed, or the queue is closed.
-    pub(in crate::segments) async fn until_not_full(&self) {
-        let over = || !self.is_full() || self.failure.get().is_some() || self.waiting.lock().closed;
-        std::future::poll_fn(|context| {
-            {
-                let mut waiting = self.waiters.lock();
-                if !waiting.iter().any(|waker| waker.will_wake(context.waker())) {
-                    waiting.push(context.waker().clone());
-                }
-            }
-            // Check after registering the waker, so that no change is missed.
-            if over() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
     }
 
     /// Returns the first error.
@@ -433,7 +397,6 @@ impl Queue {
             waiting.closed = true;
             std::mem::take(&mut waiting.jobs)
         };
-        self.wake_waiting();
         self.refuse(undone.into_iter().chain(waiting));
     }
 
@@ -486,21 +449,5 @@ mod tests {
         status(9 * LEAST, LEAST);
         queue.set_no_space(true);
         assert!(!queue.has_reserve(), "whatever the system says of free space");
-    }
-
-    #[tokio::test]
-    async fn a_write_waiting_for_disk_space_wakes_when_a_check_finds_free_space() {
-        let queue = Arc::new(Queue::new(PathBuf::new(), 100));
-        let levels = Levels { full: 20, groups: 20, records: 10, entries: 1 };
-        queue.set_free(30, levels);
-        queue.headroom.fetch_sub(2 * 10, Ordering::Relaxed);
-        assert!(queue.is_out_of_space(), "by what came, not by a look at the disk");
-        let waiting = Arc::clone(&queue);
-        let waiting = tokio::spawn(async move { waiting.until_not_full().await });
-        while queue.waiters.lock().is_empty() {
-            tokio::task::yield_now().await;
-        }
-        queue.set_free(1_000, levels);
-        tokio::time::timeout(Duration::from_secs(10), waiting).await.expect("the waiter wakes").expect("it ends");
     }
 }

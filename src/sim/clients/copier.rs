@@ -63,9 +63,8 @@ fn update(world: &mut World, of: TopicPartition) -> LinkUpdate {
             LinkUpdate::Access(SecurityChange::Quotas(vec![(entity, vec![(QuotaKind::Produce, Some(1e6))])]))
         }
         _ => {
-            let mut options = LinkOptions::default();
-            options.groups = Some(if world.rng.chance(800) { GROUP } else { "" }.to_owned());
-            options.quotas = Some(world.rng.chance(800));
+            let groups = Some(if world.rng.chance(800) { GROUP } else { "" }.to_owned());
+            let options = LinkOptions { groups, quotas: Some(world.rng.chance(800)), ..LinkOptions::default() };
             LinkUpdate::Options(Box::new(options))
         }
     }

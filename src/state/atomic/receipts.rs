@@ -109,7 +109,7 @@ impl Receipts {
             self.evicted += u64::from(oldest_expires_ms > present_ms);
             self.remove(&key);
         }
-        let result = postcard::to_stdvec(&(&written.partition_counts, &written.batches));
+        let result = postcard::to_vec(&(&written.partition_counts, &written.batches));
         let result = result.expect("numbers can be encoded into memory").into();
         let receipt = Receipt { body: id.body, index: written.index, created_ms: present_ms, expires_ms, result };
         self.bytes += receipt.bytes();

@@ -73,7 +73,6 @@ pub struct Unmet {
 
 /// The result of an atomic write. Only `Written` has changed anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum AtomicResult {
     /// This request was written.
     Written(Written),

@@ -68,7 +68,6 @@ pub enum LinkAction {
 
 /// What happens to a link, from feature level 3 on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum LinkUpdate {
     /// Changes what it copies.
     Options(Box<LinkOptions>),
@@ -93,7 +92,6 @@ pub enum LinkUpdate {
 /// A change of what a link copies. What is `None` stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct LinkOptions {
     /// As in [`Patterns`].
     pub topics: Option<String>,

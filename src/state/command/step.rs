@@ -44,7 +44,6 @@ pub struct StampedStep {
 
 /// A step with batches for send-order partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AppendStep {
     /// The step, which must not be partial.
     pub step: StampedStep,

@@ -59,11 +59,6 @@ impl Dedupe {
         self.keys
     }
 
-    /// Returns whether no key is stored.
-    pub fn is_empty(&self) -> bool {
-        self.keys == 0
-    }
-
     /// Returns how many keys were evicted before their window had passed, because of the limits.
     pub fn forgotten_early(&self) -> u64 {
         self.forgotten_early

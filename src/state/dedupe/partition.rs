@@ -36,11 +36,6 @@ impl PartitionKeys {
         self.queue.len()
     }
 
-    /// Returns whether no key is stored.
-    pub fn is_empty(&self) -> bool {
-        self.queue.is_empty()
-    }
-
     /// Returns a copy without the index. It can be serialized but not searched.
     pub(super) fn cut(&self) -> Self {
         Self { queue: self.queue.clone(), index: Index::default(), ..*self }

@@ -57,6 +57,7 @@ use super::ordered::ordered;
 use super::stage_storage::keep_headers;
 use super::stages::StagesExtension;
 use crate::types::checksum::crc32c;
+use crate::types::encoding;
 use crate::types::record_batch::HEADER_BYTES;
 use crate::types::{BatchKeys, LogIndex, Term};
 
@@ -64,8 +65,8 @@ use crate::types::{BatchKeys, LogIndex, Term};
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The bytes do not decode as the format that they name.
-    #[error("the checkpoint's state cannot be decoded: {0}")]
-    Decode(#[from] postcard::Error),
+    #[error("the checkpoint's state cannot be decoded: {}", encoding::cause(.0))]
+    Decode(#[from] encoding::Undecodable),
     /// A format this build does not know.
     #[error(
         "the checkpoint's state has format {0}, this build reads {old} and {FORMAT} to {FORMAT_WITH_STANDBY}: \
@@ -188,45 +189,45 @@ impl Machine {
         let staged = staged.map(|(_, stage)| (&stage.batches, storage.is_spilled(stage.stage_id)));
         let stages: Vec<_> = chunked.chain(staged).collect();
         let keys: Vec<_> = stages.iter().flat_map(|(batches, _)| *batches).map(|batch| &batch.keys).collect();
-        let mut out = postcard::to_extend(self, head).expect("the state can be encoded into memory");
+        let mut out = encoding::appended(head, self);
         if format >= FORMAT_WITH_STAGES {
-            out = postcard::to_extend(&self.transactions.stages, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.transactions.stages);
         }
         if format >= FORMAT_WITH_FEATURES {
-            out = postcard::to_extend(&Extension::of(self), out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &Extension::of(self));
         }
         if format >= FORMAT_WITH_SECURITY {
-            out = postcard::to_extend(&self.security, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.security);
         }
         if format >= FORMAT_WITH_ARCHIVE {
-            out = postcard::to_extend(&self.archive, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.archive);
         }
         if format >= FORMAT_WITH_TIERED_OFFSETS {
-            out = postcard::to_extend(&self.archive.extension, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.archive.extension);
         }
         if format >= FORMAT_WITH_RECEIPTS {
-            out = postcard::to_extend(&self.receipts, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.receipts);
         }
         if format >= FORMAT_WITH_SEND_ORDER {
-            out = postcard::to_extend(self.open(), out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, self.open());
         }
         if format >= FORMAT_WITH_LINK {
-            out = postcard::to_extend(&self.link, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &self.link);
         }
         if format >= FORMAT_WITH_MOVES {
             let parts = (&self.moves, &self.arrivals, &self.topics.public_ids, &self.share_groups);
-            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &parts);
         }
         if format >= FORMAT_WITH_AWAITED {
             let numbering = &self.group_offsets.numbering;
             let parts = (self.share_groups.awaited(), &self.groups.vacancies, &self.archive.obsolete, numbering);
-            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &parts);
         }
         if format >= FORMAT_WITH_STANDBY {
             let parts = (self.transactions.recovered, self.transactions.stage_names());
-            out = postcard::to_extend(&parts, out).expect("the state can be encoded into memory");
+            out = encoding::appended(out, &parts);
         }
-        let mut out = postcard::to_extend(&keys, out).expect("the state can be encoded into memory");
+        let mut out = encoding::appended(out, &keys);
         for (batches, is_spilled) in stages {
             for batch in batches {
                 let len = if is_spilled { HEADER_BYTES } else { batch.records_len as usize };
@@ -321,7 +322,7 @@ fn read_headers(
 /// The machine, the keys of all open transactions' batches, and the remaining bytes.
 type Decoded<'a> = (Machine, Vec<Option<Arc<BatchKeys>>>, &'a [u8]);
 
-fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
+fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, encoding::Undecodable> {
     let (mut machine, mut rest) = postcard::take_from_bytes::<Machine>(body)?;
     if format >= FORMAT_WITH_STAGES {
         (machine.transactions.stages, rest) = postcard::take_from_bytes(rest)?;
@@ -365,7 +366,7 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
         let names: Vec<LogIndex>;
         ((machine.transactions.recovered, names), rest) = postcard::take_from_bytes(rest)?;
         if !machine.transactions.set_stage_names(&names) {
-            return Err(postcard::Error::DeserializeBadEncoding);
+            return Err(serde::de::Error::custom("the stages and their names differ in number"));
         }
     }
     machine.share_groups.index(awaited);
@@ -373,7 +374,7 @@ fn decode(body: &[u8], format: u8) -> Result<Decoded<'_>, postcard::Error> {
     Ok((machine, keys, records))
 }
 
-fn decode_format2(body: &[u8]) -> Result<Decoded<'_>, postcard::Error> {
+fn decode_format2(body: &[u8]) -> Result<Decoded<'_>, encoding::Undecodable> {
     let (machine, records) = postcard::take_from_bytes::<format2::Machine>(body)?;
     let machine = Machine::from(machine);
     let chunked = machine.transactions.open_chunks().map(|(_, stage)| stage.batches.len()).sum();

@@ -18,7 +18,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use super::command::TxnStep;
 use super::command::{Batch, Location, StagingMember};
 use super::open::Open;
 use super::ordered::ordered;

@@ -109,7 +109,7 @@ fn machine() -> Machine {
 
 #[test]
 fn the_commands_of_share_groups_keep_their_stored_bytes() {
-    assert_eq!(history().map(|command| postcard::to_stdvec(&command).unwrap()), STORED.map(unhex));
+    assert_eq!(history().map(|command| postcard::to_vec(&command).unwrap()), STORED.map(unhex));
     assert_eq!(history().map(|command| command.feature_level()), [FeatureLevel(3); 8]);
 }
 

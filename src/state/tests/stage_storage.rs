@@ -87,7 +87,7 @@ impl Node {
 
     fn begin_term(&mut self) {
         self.term += 1;
-        let effects = self.machine.apply_blank_with_effects(self.next_index(), Term(self.term));
+        let effects = self.machine.apply_blank(self.next_index(), Term(self.term));
         self.follow(effects);
     }
 

@@ -106,11 +106,6 @@ impl Keys {
         self.0.len() / KEY_BYTES
     }
 
-    /// Returns whether there are no records.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Returns the size of the keys in an entry.
     pub fn size_bytes(&self) -> usize {
         self.0.len()

@@ -15,10 +15,6 @@ use super::RecordBatch;
 use super::codec::{packed_like, unpacked_whole};
 use super::varint::take_signed;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::Filtered as Sifted;
-
 /// A cursor over the unread bytes of a batch's decompressed records.
 pub struct Walk<'a>(pub &'a [u8]);
 

@@ -54,8 +54,6 @@ pub enum SettingType {
     String,
     /// A 32-bit integer.
     Int,
-    /// A 16-bit integer.
-    Short,
     /// A 64-bit integer.
     Long,
     /// A floating-point number.
@@ -114,7 +112,6 @@ impl Setting {
             }
             SettingType::Boolean => self.check_member(&value.to_ascii_lowercase()).map_err(wrong),
             SettingType::Int => self.check_number(value.parse::<i32>().map(i64::from).ok(), "INT").map_err(wrong),
-            SettingType::Short => self.check_number(value.parse::<i16>().map(i64::from).ok(), "SHORT").map_err(wrong),
             SettingType::Long => self.check_number(value.parse::<i64>().ok(), "LONG").map_err(wrong),
             SettingType::Double => match value.parse::<f64>() {
                 Err(_) => Err(wrong("Not a number of type DOUBLE".into())),
@@ -153,7 +150,7 @@ impl Setting {
         let trimmed = value.trim();
         match self.kind {
             SettingType::Boolean => trimmed.to_ascii_lowercase(),
-            SettingType::Int | SettingType::Short | SettingType::Long => {
+            SettingType::Int | SettingType::Long => {
                 trimmed.parse::<i64>().map_or_else(|_| value.to_owned(), |number| number.to_string())
             }
             SettingType::List => {
@@ -454,7 +451,7 @@ mod tests {
     #[test]
     fn topic_settings_serialize_as_in_checkpoint_format_4() {
         type Held = (u64, u32, bool, i64, i64, bool, bool, i64, u32, Option<String>, i64);
-        let bytes = postcard::to_stdvec(&TopicSettings::default()).expect("it can be encoded into memory");
+        let bytes = postcard::to_vec(&TopicSettings::default()).expect("it can be encoded into memory");
         let (_, rest) = postcard::take_from_bytes::<Held>(&bytes).expect("it is what format 4 has");
         assert!(rest.is_empty(), "{rest:?}");
     }

@@ -51,7 +51,7 @@ impl Setting {
         };
         let is_none = value.eq_ignore_ascii_case("none");
         Some(match self.kind {
-            SettingType::Int | SettingType::Short | SettingType::Long => whole_number(self.name, value)?.to_string(),
+            SettingType::Int | SettingType::Long => whole_number(self.name, value)?.to_string(),
             SettingType::Boolean => super::boolean(value)?.to_string(),
             // Redpanda turns the threshold off with -1.
             SettingType::Double => (value == "-1" || names::is_null(value)).then_some("0")?.to_owned(),

@@ -31,7 +31,6 @@ fn cli_produce_stores_the_same_records_for_any_unicode_encoding_and_line_ending(
         windows.into(),
         utf16(windows, u16::to_le_bytes),
         utf16(windows.trim_end(), u16::to_be_bytes),
-        windows.chars().flat_map(|character| u32::from(character).to_le_bytes()).collect(),
     ] {
         let expected = (true, "a=Zoë;b=\u{10a}😀;".into(), String::new());
         assert_eq!(stored(&broker, &["-k", ":"], &input), expected, "{input:?}");
@@ -59,9 +58,8 @@ fn cli_produce_reports_badly_encoded_input_with_the_line_and_the_cause() {
     check(&["-k", ":"], b"a:1\nb\nc\n", (true, b"a=1;=b;=c;"), &["line 2 has no key separator", "2 lines in all"]);
     check(&[], b"a\nZo\xeb\n", (true, b"=a;=Zo\xeb;"), &["line 2 is not UTF-8", "--raw"]);
     check(&[], b"a\rb\r", (true, b"=a\rb;"), &["line 1 contains a carriage return", "--delimiter"]);
-    check(&[], &utf16("ab\ncd\n", u16::to_le_bytes), (false, b""), &["UTF-16 without a byte order mark"]);
-    check(&[], b"\xff\xfea\0\n\0b\0\x00\xdc\n\0", (false, b"=a;"), &["line 2: the input begins as UTF-16"]);
-    check(&[], b"\xff\xfea\0\n\0b", (false, b"=a;"), &["line 2: the input begins as UTF-16"]);
+    check(&[], &utf16("a\n", u16::to_be_bytes), (true, b"=\0a\0;"), &["line 1 contains a zero byte", "iconv"]);
+    check(&[], b"\xff\xfe\0\0a\0\0\0", (false, b""), &["it is UTF-32", "iconv"]);
 }
 
 #[test]

@@ -35,13 +35,13 @@ impl Folder {
         katomic(words).current_dir(&self.0)
     }
 
-    /// Returns a value of `config check`, and whether it warns that an upgrade has kept it.
+    /// Returns a value of `config check`, and whether it warns that the node may have had another.
     fn value(&self, words: &str, name: &str) -> (String, bool) {
         let output = self.command(&format!("config check --json {words}")).run();
-        let is_kept = output.err.lines().any(|line| line.contains(name) && line.contains("keeps its value"));
+        let is_old = output.err.contains("from before Katomic 0.3");
         let report: Value = output.ok().parse().unwrap();
         let row = report["settings"].as_array().unwrap().iter().find(|row| row["name"] == name);
-        (row.and_then(|row| row["value"].as_str()).unwrap_or_default().to_owned(), is_kept)
+        (row.and_then(|row| row["value"].as_str()).unwrap_or_default().to_owned(), is_old)
     }
 
     fn start(&self, words: &str) -> Option<Broker> {
@@ -64,7 +64,7 @@ fn under_redpanda_start_the_status_page_needs_an_accept_header() {
 }
 
 #[test]
-fn a_node_file_without_developer_mode_creates_no_topics_on_a_new_node() {
+fn a_node_file_without_developer_mode_creates_no_topics() {
     for (file, flags, expected) in [
         ("redpanda: {rack: a}", "", "false"),
         ("redpanda: {rack: a}", "--mode dev-container", "true"),
@@ -75,7 +75,7 @@ fn a_node_file_without_developer_mode_creates_no_topics_on_a_new_node() {
     ] {
         let (folder, words) = (Folder::with(file), format!("{START} {flags}"));
         assert_eq!(folder.value(&words, CREATES_TOPICS), (expected.into(), false), "{file} {flags}");
-        assert_eq!(folder.upgraded().value(&words, CREATES_TOPICS), ("true".into(), expected == "false"), "{file}");
+        assert_eq!(folder.upgraded().value(&words, CREATES_TOPICS), (expected.into(), true), "{file}");
     }
     let folder = Folder::with("redpanda: {rack: a}");
     for (mode, expected) in [("dev", "true"), ("production", "false")] {
@@ -91,6 +91,7 @@ fn a_new_node_without_developer_mode_is_not_taken_for_an_upgraded_one_at_its_sec
     broker.start_again();
     until("the node is ready", || has_status(broker.admin().unwrap(), "ready"));
     assert_eq!(broker.json("/v1/cluster_config")["auto_create_topics_enabled"], false);
+    assert!(!broker.log().contains("from before Katomic 0.3"));
 }
 
 #[test]
@@ -123,15 +124,15 @@ fn a_node_waits_for_the_second_file_of_testcontainers() {
 }
 
 #[test]
-fn the_admin_port_of_a_new_node_has_the_tls_of_the_first_admin_listener() {
+fn the_admin_port_has_the_tls_of_the_first_admin_listener() {
     let (key, asks) = ("ssl.keystore.location", "ssl.client.auth");
     let listeners =
         [("in", 1), ("out", 2)].map(|(name, port)| json!({ "name": name, "address": "127.0.0.1", "port": port }));
-    for (entries, setting, new, upgraded) in [
-        (&[("in", "a.pem", false), ("out", "b.pem", false)][..], key, "a.pem", "b.pem"),
-        (&[("in", "a.pem", false), ("out", "a.pem", true)], asks, "", "required"),
-        (&[("out", "b.pem", false)], key, "", "b.pem"),
-        (&[("mistyped", "b.pem", false)], key, "b.pem", "b.pem"),
+    for (entries, setting, expected) in [
+        (&[("in", "a.pem", false), ("out", "b.pem", false)][..], key, "a.pem"),
+        (&[("in", "a.pem", false), ("out", "a.pem", true)], asks, ""),
+        (&[("out", "b.pem", false)], key, ""),
+        (&[("mistyped", "b.pem", false)], key, "b.pem"),
     ] {
         let entry = |(name, file, asks): &(&str, &str, bool)| {
             let mut entry = json!({ "name": name, "enabled": true, "cert_file": file, "truststore_file": "ca.pem" });
@@ -143,8 +144,7 @@ fn the_admin_port_of_a_new_node_has_the_tls_of_the_first_admin_listener() {
             Folder::with(&json!({ "developer_mode": true, "admin": listeners, "admin_api_tls": tls }).to_string());
         issue_certificates(folder.0.path(), &["localhost"], &["a", "b"]);
         let name = format!("listener.name.admin.{setting}");
-        assert_eq!(folder.value(START, &name).0, new, "{entries:?}");
-        assert_eq!(folder.upgraded().value(START, &name), (upgraded.into(), new != upgraded), "{entries:?}");
+        assert_eq!(folder.value(START, &name).0, expected, "{entries:?}");
     }
 }
 

@@ -283,7 +283,7 @@ fn a_restore_stores_only_whole_batches_in_order_and_only_in_a_topic_that_was_cre
     assert_eq!(committed().0, E::CoordinatorLoadInProgress.code(), "its offsets may still come");
     let copy = |topic: &str, records: &[u8]| {
         // A copy with that state, to a partition that ends at 0.
-        let step = postcard::to_stdvec(&(2u8, (7u64, [1u8; 16], false), 0i64, None::<i64>)).unwrap();
+        let step = postcard::to_vec(&(2u8, (7u64, [1u8; 16], false), 0i64, None::<i64>)).unwrap();
         let request = crate::producing::request(&name(topic), vec![(0, records.to_vec().into())]);
         let response = site.client().ask(&request.with_unknown_tagged_field(TAG, step.into()), 9).unwrap();
         postcard::from_bytes::<Result<(), (i16, String)>>(&response.unknown_tagged_fields[&TAG])

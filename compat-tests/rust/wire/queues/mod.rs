@@ -16,13 +16,11 @@ mod settings;
 mod tools;
 pub mod worker;
 
-use bytes::{Buf, BytesMut};
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::describe_share_group_offsets_request::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
 };
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use kafka_protocol::protocol::{Decodable, Encodable};
 use kafka_protocol::records::{Record, RecordBatchDecoder};
 use serde_json::{Value, json};
 
@@ -148,26 +146,15 @@ impl Client {
 
     /// The same for any partition, or the error code.
     pub fn queue_offsets(&mut self, group: &str, topic: &str, partition: i32) -> Result<(i64, i64), i16> {
-        /// What follows the lag: an error code, a null message and tags, the topic's tags, the same three of the
-        /// group, and the response's tags.
-        const BEHIND_LAG: usize = 4 + 1 + 4 + 1;
         let topic = DescribeShareGroupOffsetsRequestTopic::default().with_topic_name(name(topic));
         let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group_id(group));
         let asked = asked.with_topics(Some(vec![topic.with_partitions(vec![partition])]));
-        let mut body = BytesMut::new();
-        m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]).encode(&mut body, 0).unwrap();
-        self.send_raw(m::ApiKey::DescribeShareGroupOffsets as i16, 1, &body);
-        let mut body = self.receive_raw().expect("an answer").1[1..].to_vec();
-        // A refused group ends with a message, and has no partition and so no lag.
-        if !body.ends_with(&[0; 5]) {
-            return Err(m::DescribeShareGroupOffsetsResponse::decode(&mut &body[..], 0).unwrap().groups[0].error_code);
+        let response = self.ask(&m::DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]), 1).unwrap();
+        if response.groups[0].error_code != 0 {
+            return Err(response.groups[0].error_code);
         }
-        // Without the lag, this is the version that `kafka-protocol` knows.
-        let at = body.len() - BEHIND_LAG - 8;
-        let lag = body.drain(at..at + 8).as_slice().get_i64();
-        let response = m::DescribeShareGroupOffsetsResponse::decode(&mut &body[..], 0).unwrap();
         let queue = &response.groups[0].topics[0].partitions[0];
-        if queue.error_code == 0 { Ok((queue.start_offset, lag)) } else { Err(queue.error_code) }
+        if queue.error_code == 0 { Ok((queue.start_offset, queue.lag)) } else { Err(queue.error_code) }
     }
 
     /// Sets a queue's start offset, and returns the error code. It waits while the leader is new.

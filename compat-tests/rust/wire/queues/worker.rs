@@ -2,12 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use bytes::{Buf, BytesMut};
 use kafka_protocol::error::ResponseError as E;
 use kafka_protocol::messages::{
     self as m, share_acknowledge_request as acknowledging, share_fetch_request as fetching,
 };
-use kafka_protocol::protocol::{Decodable, Request, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
 use super::group_id;
@@ -169,15 +168,9 @@ impl Worker {
             .with_member_id(Some(self.member.clone()))
             .with_share_session_epoch(self.session_epoch)
             .with_topics(vec![topic.with_partitions(vec![part.with_acknowledgement_batches(batches.collect())])]);
-        self.send(&request, 1, &[self.renews.into()]);
-        let mut body = self.client.receive_raw().expect("an answer").1[1..].to_vec();
-        if self.version >= 2 {
-            // The lock's duration follows the throttle time, the error code and the message.
-            let at = behind_string(&body, 6);
-            let lock_ms = body.drain(at..at + 4).as_slice().get_i32();
-            assert!(lock_ms >= 0);
-        }
-        let response = m::ShareAcknowledgeResponse::decode(&mut &body[..], 1).unwrap();
+        let response =
+            self.client.ask(&request.with_is_renew_ack(self.renews && self.version >= 2), self.version).unwrap();
+        assert!(response.acquisition_lock_timeout_ms >= 0);
         self.session_epoch += i32::from(response.error_code == 0);
         response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
     }
@@ -210,7 +203,8 @@ impl Worker {
 
     /// Sends a ShareFetch, and leaves its response unread.
     pub fn begin_fetch(&mut self, request: &m::ShareFetchRequest) {
-        self.send(request, 6, &[self.mode, self.renews.into()]);
+        let request = request.clone().with_share_acquire_mode(self.mode.cast_signed());
+        self.client.send(&request.with_is_renew_ack(self.renews && self.version >= 2), self.version);
     }
 
     /// Begins a fetch that waits longer than the client does, and returns once the leader has read it.
@@ -220,25 +214,8 @@ impl Worker {
     }
 
     pub fn end_fetch(&mut self) -> m::ShareFetchResponse {
-        // Both versions have the same response.
-        let (_, response) = self.client.receive::<m::ShareFetchRequest>(1).expect("an answer");
+        let (_, response) = self.client.receive::<m::ShareFetchRequest>(self.version).expect("an answer");
         self.session_epoch += i32::from(response.error_code == 0);
         response
     }
-
-    /// `kafka-protocol` lacks version 2, whose `newer` fields follow the two ids and so many 32-bit numbers.
-    fn send<R: Request>(&mut self, request: &R, numbers: usize, newer: &[u8]) {
-        let mut body = BytesMut::new();
-        request.encode(&mut body, 1).unwrap();
-        let (head, tail) = body.split_at(behind_string(&body, behind_string(&body, 0)) + 4 * numbers);
-        let newer = if self.version >= 2 { newer } else { &[] };
-        self.client.send_raw(R::KEY, self.version, &[head, newer, tail].concat());
-    }
-}
-
-/// Returns the position behind the nullable compact string at a position.
-fn behind_string(body: &[u8], at: usize) -> usize {
-    let digits = body[at..].iter().position(|byte| *byte < 0x80).unwrap() + 1;
-    let length = body[at..at + digits].iter().rev().fold(0, |sum, byte| (sum << 7) | usize::from(byte & 0x7f));
-    at + digits + length.saturating_sub(1)
 }

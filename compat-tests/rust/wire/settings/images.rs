@@ -9,9 +9,6 @@ use crate::harness::http::{has_status, page_of};
 use crate::harness::{Katomic, Machine, Node, katomic, port, until};
 
 const SASL: &str = "listeners=SASL_PLAINTEXT://:9092\n";
-/// The variables of the image of Katomic 0.2, without its data directory.
-const EARLIER_IMAGE: &str = "KATOMIC_MODE=dev-container KATOMIC_KAFKA_ADDR=0.0.0.0:9092 \
-                             KATOMIC_RPC_ADDR=0.0.0.0:33145 KATOMIC_ADMIN_ADDR=0.0.0.0:9644";
 pub(super) const IMAGE: &str = "KATOMIC_DEFAULT_MODE=dev-container KATOMIC_DEFAULT_KAFKA_ADDR=0.0.0.0:9092 \
                      KATOMIC_DEFAULT_RPC_ADDR=0.0.0.0:33145 KATOMIC_DEFAULT_ADMIN_ADDR=0.0.0.0:9644 \
                      KATOMIC_DEFAULT_DATA_DIR=volume";
@@ -94,20 +91,18 @@ impl Container {
 #[test]
 fn every_kind_of_source_overrides_the_defaults_of_the_image() {
     let yaml = "redpanda: {kafka_api: [{name: a, address: 0.0.0.0, port: 1, authentication_method: sasl}]}";
-    for image in [EARLIER_IMAGE, IMAGE] {
-        let new = || Container::of(image);
-        assert!(new().mount("a.properties", SASL).check("").needs_login());
-        assert!(new().mount("a.yaml", yaml).check("").needs_login());
-        assert!(new().check(&format!("--set {SASL}")).needs_login());
-        let toml = "mode = 'production'\nkafka_addr = 'a:1'\nrpc_addr = 'a:2'\nadmin_addr = 'a:3'";
-        let (report, names) = (new().mount("a.toml", toml).check(""), ["mode", "kafka_addr", "rpc_addr", "admin_addr"]);
-        assert_eq!(names.map(|name| report.value(name)), ["production", "a:1", "a:2", "a:3"]);
-        assert!(!report.1.contains("overrides") && !report.1.contains("is not read"), "{}", report.1);
-        let bare = new().check("");
-        assert_eq!(names.map(|it| bare.value(it)), ["dev-container", "0.0.0.0:9092", "0.0.0.0:33145", "0.0.0.0:9644"]);
-        assert_eq!(bare.value("auto.create.topics.enable"), "true");
-        assert_eq!(new().with("KATOMIC_KAFKA_ADDR=").check("").value("kafka_addr"), "127.0.0.1:9092");
-    }
+    let new = || Container::of(IMAGE);
+    assert!(new().mount("a.properties", SASL).check("").needs_login());
+    assert!(new().mount("a.yaml", yaml).check("").needs_login());
+    assert!(new().check(&format!("--set {SASL}")).needs_login());
+    let toml = "mode = 'production'\nkafka_addr = 'a:1'\nrpc_addr = 'a:2'\nadmin_addr = 'a:3'";
+    let (report, names) = (new().mount("a.toml", toml).check(""), ["mode", "kafka_addr", "rpc_addr", "admin_addr"]);
+    assert_eq!(names.map(|name| report.value(name)), ["production", "a:1", "a:2", "a:3"]);
+    assert!(!report.1.contains("overrides") && !report.1.contains("is not read"), "{}", report.1);
+    let bare = new().check("");
+    assert_eq!(names.map(|it| bare.value(it)), ["dev-container", "0.0.0.0:9092", "0.0.0.0:33145", "0.0.0.0:9644"]);
+    assert_eq!(bare.value("auto.create.topics.enable"), "true");
+    assert_eq!(new().with("KATOMIC_KAFKA_ADDR=").check("").value("kafka_addr"), "127.0.0.1:9092");
     let typed = Container::of(IMAGE).with("KATOMIC_KAFKA_ADDR=0.0.0.0:9092").mount("a.toml", "kafka_addr = 'a:1'");
     assert_eq!(typed.check("").value("kafka_addr"), "0.0.0.0:9092");
 }
@@ -146,16 +141,15 @@ fn a_files_data_directory_is_followed_unless_the_node_has_data_in_that_of_the_im
 }
 
 #[test]
-fn an_upgraded_node_keeps_its_directory_and_addresses_with_a_warning_but_not_an_open_listener() {
+fn an_upgraded_node_keeps_its_directory_and_follows_its_file_with_a_warning() {
     let file = "log.dirs=mounted\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:1,C://:2";
     let node = Container::of(IMAGE).upgraded().with("REDPANDA_SEEDS=a:1").mount("a.properties", file);
     let (report, names) = (node.check("redpanda start"), ["data_dir", "rpc_addr", "seeds", "kafka_addr"]);
-    assert_eq!(names.map(|name| report.value(name)), ["volume", "0.0.0.0:33145", "", "0.0.0.0:9092"]);
-    for warning in ["KATOMIC_DATA_DIR", "0.0.0.0:2 (a.properties)", "a:1 (REDPANDA_SEEDS)"] {
+    assert_eq!(names.map(|name| report.value(name)), ["volume", "0.0.0.0:2", "a:1", "PLAINTEXT://0.0.0.0:1"]);
+    for warning in ["KATOMIC_DATA_DIR", "from before Katomic 0.3"] {
         assert!(report.1.contains(warning), "{}", report.1);
     }
-    let report = node.mount("a.properties", &file.replace("PLAINTEXT", "SASL_PLAINTEXT")).check("");
-    assert_eq!(names.map(|name| report.value(name)), ["volume", "0.0.0.0:33145", "", "SASL_PLAINTEXT://0.0.0.0:1"]);
+    assert!(!Container::of(IMAGE).upgraded().check("").1.contains("from before Katomic 0.3"));
 }
 
 #[test]
@@ -195,7 +189,7 @@ fn two_nodes_form_one_cluster_by_rpks_variables_and_follow_them_after_a_restart(
 fn a_file_names_the_controller_and_the_protocols_of_a_variables_listeners() {
     let file = "controller.listener.names=CONTROLLER\n";
     for (name, map) in [("SASL_PLAINTEXT", ""), ("IN", "listener.security.protocol.map=IN:SASL_PLAINTEXT")] {
-        let node = Container::of(EARLIER_IMAGE).with(&format!("KAFKA_LISTENERS={name}://:9092,CONTROLLER://:9093"));
+        let node = Container::of(IMAGE).with(&format!("KAFKA_LISTENERS={name}://:9092,CONTROLLER://:9093"));
         let report = node.mount("a.properties", &[file, map].concat()).check("");
         assert_eq!(report.value("kafka_addr"), format!("{name}://0.0.0.0:9092"));
         assert!(report.needs_login() && report.value("rpc_addr") == "0.0.0.0:9093");

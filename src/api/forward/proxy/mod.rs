@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{ApiKey, BrokerId, DescribeTopicPartitionsResponse, MetadataResponse};
 use kafka_protocol::protocol::Decodable;
 
-pub use crate::api::connection::link::{Link, leader};
+pub use crate::api::connection::link::leader;
 use crate::api::table::row_of;
 use crate::api::view::{View, id};
 use crate::api::{APIS, Api, Called, Close, Encoded, Frame, Reply, encode};

@@ -30,7 +30,7 @@ async fn cluster(settings: ApiSettings) -> (Api, Api) {
     let (stop, stopping) = watch::channel(false);
     let serving = leader.clone();
     tokio::spawn(async move {
-        crate::net::serve(vec![(listener, serving)], crate::net::NetSettings::default(), stopping).await;
+        crate::net::serve_plain(vec![(listener, serving)], crate::net::NetSettings::default(), stopping).await;
         drop(stop);
     });
     let mut follower = node(settings).await;

@@ -23,6 +23,7 @@ use crate::leader::request::{AtomicWrite, Caller, Request, Response};
 use crate::state::command::atomic::{AtomicResult, RequestId, Written};
 use crate::types::acl::names;
 use crate::types::atomic::{NOT_UPGRADED, TAG, WireRequest, WireResponse};
+use crate::types::encoding;
 use crate::types::{Offset, Refusal};
 use layout::Layout;
 
@@ -113,7 +114,7 @@ fn hash_key(caller: &Caller, key: &str) -> [u8; 16] {
 }
 
 fn respond(answer: &WireResponse, version: i16) -> Encoded {
-    let field = postcard::to_stdvec(answer).expect("the response can be encoded into memory");
+    let field = encoding::encoded(answer);
     encode(&ProduceResponse::default().with_unknown_tagged_field(TAG, field.into()), version)
 }
 

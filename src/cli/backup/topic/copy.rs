@@ -21,6 +21,7 @@ use crate::cli::client::{self, Client, Sent, check, is_transient, text, topic_na
 use crate::cli::output::{counted, warn};
 use crate::state::command::OffsetWrite;
 use crate::types::Offset;
+use crate::types::encoding;
 use crate::types::restore::{Answer, RestoreState, Step, TAG};
 
 /// Requests without a response.
@@ -145,7 +146,7 @@ impl Target<'_> {
             .with_name(topic_name(self.name))
             .with_partitions(offsets.iter().map(partition).collect());
         let request = OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(vec![topic]);
-        let response = client.request(&request, 8).map_err(Transient)?;
+        let response = client.request(&request, 8).map_err(|error| Transient(error.into()))?;
         judge_group(group, response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code))
     }
 
@@ -157,7 +158,7 @@ impl Target<'_> {
             .with_topic_name(topic_name(self.name))
             .with_partitions(queues.start_offsets.iter().map(partition).collect());
         let request = AlterShareGroupOffsetsRequest::default().with_group_id(GroupId(text(group)));
-        let response = client.request(&request.with_topics(vec![topic]), 0).map_err(Transient)?;
+        let response = client.request(&request.with_topics(vec![topic]), 0).map_err(|error| Transient(error.into()))?;
         let codes = response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
         judge_group(group, codes.chain([response.error_code]))
     }
@@ -175,12 +176,12 @@ fn judge_group(group: &str, mut codes: impl Iterator<Item = i16>) -> Fallible<()
 
 fn send(client: &mut Client, step: Step, data: Vec<TopicProduceData>) -> Fallible<Sent> {
     let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(REQUEST_TIMEOUT_MS).with_topic_data(data);
-    let request = request.with_unknown_tagged_field(TAG, postcard::to_stdvec(&step)?.into());
-    Ok(client.send(&request, 9).map_err(Transient)?)
+    let request = request.with_unknown_tagged_field(TAG, encoding::encoded(&step).into());
+    Ok(client.send(&request, 9).map_err(|error| Transient(error.into()))?)
 }
 
 fn receive(client: &mut Client, sent: Sent) -> Fallible<()> {
-    let response = client.receive::<ProduceRequest>(sent).map_err(Transient)?;
+    let response = client.receive::<ProduceRequest>(sent).map_err(|error| Transient(error.into()))?;
     let field = response.unknown_tagged_fields.get(&TAG);
     let answer: Answer =
         postcard::from_bytes(field.ok_or("restoring a topic needs feature level 3: upgrade every node")?)?;

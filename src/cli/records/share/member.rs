@@ -107,8 +107,10 @@ impl<'a> Member<'a> {
             .with_max_bytes(FETCH_BYTES)
             .with_max_records(records_max)
             .with_batch_size(records_max)
+            // From version 2 on, the limit also holds within a batch.
+            .with_share_acquire_mode(1)
             .with_topics(if epoch == BEGINS { self.assigned.clone() } else { Vec::new() });
-        let response = self.client.share_fetch(&request).map_err(|error| Failure::Transient(error.into()))?;
+        let response = self.client.request_in_session(&request, 2).map_err(|error| Failure::Transient(error.into()))?;
         checked(response.error_code, response.error_message.as_deref())?;
         Ok(response.responses)
     }
@@ -155,7 +157,7 @@ impl<'a> Member<'a> {
             .with_member_id(Some(text(&self.id)))
             .with_share_session_epoch(epoch)
             .with_topics(topics);
-        let response = self.client.share_acknowledge(&request).map_err(|error| Failure::Transient(error.into()))?;
+        let response = self.client.request_in_session(&request, 1).map_err(|error| Failure::Transient(error.into()))?;
         checked(response.error_code, response.error_message.as_deref())?;
         let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
         results.try_for_each(|it| checked(it.error_code, it.error_message.as_deref()))
@@ -168,7 +170,7 @@ impl<'a> Member<'a> {
             .with_member_id(text(&self.id))
             .with_member_epoch(epoch)
             .with_subscribed_topic_names((epoch == BEGINS).then(|| topics.collect()));
-        let response = self.client.request(&request, 1).map_err(Failure::Transient)?;
+        let response = self.client.request(&request, 1).map_err(|error| Failure::Transient(error.into()))?;
         checked(response.error_code, response.error_message.as_deref().or(Some(self.wanted.group)))?;
         self.epoch = response.member_epoch;
         self.heartbeat_at =
@@ -180,7 +182,7 @@ impl<'a> Member<'a> {
     fn assign(&mut self, assignment: Assignment) -> Result<(), Failure> {
         let wanted = self.wanted;
         let metadata = self.client.metadata(Some(distinct(wanted.topics).map(String::as_str).collect()));
-        for topic in metadata.map_err(Failure::Transient)?.topics {
+        for topic in metadata.map_err(|error| Failure::Transient(error.into()))?.topics {
             let name = topic.name.unwrap_or_default().to_string();
             checked(topic.error_code, Some(&name))?;
             self.names.insert(topic.topic_id, name);

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{Translation, endpoint_address};
 use crate::cli::redpanda::properties::{items, text};
 use crate::config::security::http::{LOGIN, PROXY, Service};
-use crate::config::settings::added::HTTP_PROXY_ADVERTISED;
+use crate::config::settings::table::HTTP_PROXY_ADVERTISED;
 use crate::config::{Choices, SettingValue};
 
 const ADVERTISED: &str = "advertised_pandaproxy_api";

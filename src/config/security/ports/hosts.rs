@@ -36,7 +36,7 @@ impl Hosts {
         let of_kafka = config.listeners.iter().flat_map(|it| [&it.address, &it.advertised]);
         let of_http = http.iter().flat_map(|it| it.advertised.iter().chain([&it.address]));
         let own = of_kafka.chain(of_http).chain([&config.admin_addr, &config.rpc_addr, &config.advertise_rpc_addr]);
-        let listed = config.settings.others.added.page_hosts.split([',', ' ']).filter_map(|host| {
+        let listed = config.settings.page_hosts.split([',', ' ']).filter_map(|host| {
             let url = if host.contains("://") { host.to_owned() } else { format!("http://{host}") };
             Some(normalized(url::Url::parse(&url).ok()?.host_str()?))
         });

@@ -4,13 +4,13 @@
 //! then exceed their budget, and a new transactional id is refused at the end of its own.
 
 use crate::config::limits;
-use crate::config::settings::added::{PRODUCER_BYTES_MAX, TXN_IDS_MAX};
+use crate::config::settings::table::{PRODUCER_BYTES_MAX, TXN_IDS_MAX};
 use crate::state::Machine;
 use crate::state::topics::PARTITIONS_MAX;
 
 /// The limits that one node applies as the leader. Only the simulator changes the times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Budgets {
+pub struct Budgets {
     /// `katomic.producer.state.bytes.max`.
     pub producer_bytes: usize,
     /// `katomic.txn.ids.max`.

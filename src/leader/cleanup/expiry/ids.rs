@@ -3,7 +3,7 @@
 //! A live stage keeps its transactional id. A begin marker or an aborted stage does not, or the ids of crashed
 //! producers would stay forever.
 
-use super::budgets::Usage;
+use super::budgets::{Budgets, Usage};
 use super::{Cursor, Expiry, ExpiryHandler, PAGE_WORK, Page, Present};
 use crate::leader::EventContext;
 use crate::leader::transactions::Transactions;
@@ -12,8 +12,14 @@ use crate::state::ages::Age;
 
 impl Expiry {
     /// Returns whether InitProducerId may use this id. Beyond a budget, a new id takes the place of an idle one.
-    pub fn admits_id(&mut self, cx: &EventContext<'_>, transactions: &Transactions, id: &str) -> bool {
-        let (known, budgets) = (cx.machine.transactions(), &transactions.staging.budgets);
+    pub fn admits_id(
+        &mut self,
+        cx: &EventContext<'_>,
+        transactions: &Transactions,
+        budgets: &Budgets,
+        id: &str,
+    ) -> bool {
+        let known = cx.machine.transactions();
         let [ids, names] = budgets.of_transactional_ids(cx.machine);
         if (ids.used < ids.limit && names.used + id.len() <= names.limit) || known.get(id).is_some() {
             return true;
@@ -40,7 +46,7 @@ impl Expiry {
 impl ExpiryHandler<'_> {
     /// Lists the producers whose sequences go.
     pub(super) fn idle_producers(&mut self, machine: &Machine, present: Present, last: &mut Option<Age>) -> Page {
-        let (budgets, mut page) = (&self.transactions.staging.budgets, Page::default());
+        let (budgets, mut page) = (&self.settings.budgets, Page::default());
         let expired_ms = present.cutoff_ms(self.settings.producer_id_expiration_ms);
         let evictable_ms = expired_ms.max(present.now_ms - budgets.producer_kept_ms);
         let mut excess = budgets.of_producers(machine).excess();
@@ -91,7 +97,7 @@ impl ExpiryHandler<'_> {
         present: Present,
         last: &mut Option<Age>,
     ) -> Page {
-        let (budgets, mut page) = (&self.transactions.staging.budgets, Page::default());
+        let (budgets, mut page) = (&self.settings.budgets, Page::default());
         let expired_ms = present.cutoff_ms(self.settings.transactional_id_expiration_ms);
         let evictable_ms = expired_ms.max(present.now_ms - budgets.transactional_id_kept_ms);
         let [excess_ids, excess_bytes] = budgets.of_transactional_ids(machine).map(Usage::excess);

@@ -129,8 +129,6 @@ pub(in crate::leader) fn protocols_bytes(protocols: &[(Arc<str>, Bytes)]) -> usi
 pub(in crate::leader) struct Group {
     pub(in crate::leader) id: Arc<str>,
     pub(in crate::leader) state: State,
-    /// Wall clock of the last change of state.
-    pub(in crate::leader) state_since_ms: i64,
     pub(in crate::leader) generation: i32,
     /// The generation whose assignments the members hold.
     pub(in crate::leader) assigned_generation: i32,
@@ -156,12 +154,11 @@ pub(in crate::leader) struct Group {
 
 impl Group {
     /// Creates an empty group.
-    pub(in crate::leader) fn new(id: Arc<str>, wall_ms: i64) -> Self {
+    pub(in crate::leader) fn new(id: Arc<str>) -> Self {
         Self {
             bytes: GROUP_BYTES + id.len(),
             id,
             state: State::Empty,
-            state_since_ms: wall_ms,
             generation: 0,
             assigned_generation: 0,
             protocol_type: None,

@@ -28,7 +28,6 @@ use crate::types::Refusal;
 /// Changes the group's state and updates the list of empty groups.
 fn transition(group: &mut Group, state: State, cx: &mut Context<'_>) {
     group.state = state;
-    group.state_since_ms = cx.now.wall_ms;
     cx.track_empty(group);
 }
 

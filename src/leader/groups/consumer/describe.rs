@@ -13,11 +13,6 @@ impl Groups {
     pub(in crate::leader) fn consumer(&self, group: &str) -> Option<&ConsumerGroup> {
         self.consumers.get(group)
     }
-
-    /// Returns all consumer groups, ordered by id.
-    pub(in crate::leader) fn consumers(&self) -> impl Iterator<Item = &ConsumerGroup> {
-        self.consumers.values()
-    }
 }
 
 impl ConsumerGroup {

@@ -20,10 +20,6 @@ use crate::state::Machine;
 use crate::types::settings::group::ConsumerSettings;
 use crate::types::{Now, Refusal, TopicPartition};
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::ConsumerGroupStatus as ConsumerGroupStanding;
-
 impl Groups {
     /// Handles ConsumerGroupHeartbeat. The caller must hold the response back until the group's changes are applied.
     ///

@@ -82,7 +82,7 @@ impl Groups {
         let Some(consumers) = self.consumers.remove(id) else { return };
         self.shared.bytes -= consumers.bytes;
         self.shared.writes.mark_group(&consumers.id);
-        let mut group = Group::new(Arc::clone(&consumers.id), now.wall_ms);
+        let mut group = Group::new(Arc::clone(&consumers.id));
         group.state = State::Stable;
         // Up-to-date members then get REBALANCE_IN_PROGRESS, not ILLEGAL_GENERATION.
         group.generation = consumers.assignment_epoch;

@@ -9,6 +9,22 @@ use crate::state::command::{Command, Entry, GroupChange, Outcome};
 use crate::state::groups::{GroupAction, GroupHeader, MemberChange};
 
 impl Player {
+    /// Lists the groups of all kinds page by page, as the sequencer does.
+    pub(in crate::leader::tests) fn listed_groups(&self) -> Vec<crate::leader::request::ListedGroup> {
+        let page = |last| Some(self.leader.groups.page_after(last)).filter(|page| !page.is_empty());
+        let pages = std::iter::successors(page(None), |before| page(Some(before.last()?.0.id.clone())));
+        let mut all = self.leader.queues.list(&self.machine);
+        all.extend(pages.flatten().map(|(listed, _)| listed));
+        all.sort_by(|one, other| one.id.cmp(&other.id));
+        all
+    }
+
+    pub(super) fn show_groups(&mut self) -> String {
+        self.last_token += 1;
+        let all = self.listed_groups().into_iter().map(|it| format!("{} {} {}", it.id, it.state, it.protocol_type));
+        format!("#{} <- {}", self.last_token, Vec::from_iter(all).join(", ")).trim_end().to_owned()
+    }
+
     /// Applies the hidden group entries among these actions, and replaces each by the actions that follow from it.
     pub(super) fn apply_hidden(&mut self, actions: Vec<Action>) -> Vec<Action> {
         if self.shows_group_entries || self.cut_off {
@@ -42,7 +58,7 @@ impl Committed {
                 machine.add_tombstones(*now_ms);
             }
             Some(entry) => drop(machine.apply(self.index, self.term, entry)),
-            None => machine.apply_blank(self.index, self.term),
+            None => drop(machine.apply_blank(self.index, self.term)),
         }
     }
 }

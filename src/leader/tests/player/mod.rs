@@ -207,6 +207,7 @@ impl Player {
                 return self.carry_out(actions);
             }
             "rehearse" => return format!("{:?}", self.leader.abort_next_commit(&self.machine, words[0])),
+            "groups" => return self.show_groups(),
             "clean" => return self.clean(words[0]),
             "keys" => {
                 let (keys, early) = (self.machine.dedupe().len(), self.machine.dedupe().forgotten_early());

@@ -145,7 +145,6 @@ impl Player {
             "trim" => Request::DeleteRecords(
                 self.writes(words).into_iter().map(|write| Trim { of: write.of, to: write.offset }).collect(),
             ),
-            "groups" => Request::ListGroups,
             "describe" => Request::DescribeGroups(words.iter().map(|id| Arc::from(*id)).collect()),
             "deletegroups" => Request::DeleteGroups(words.iter().map(|id| Arc::from(*id)).collect()),
             "deleteoffsets" => Request::DeleteOffsets(DeleteOffsets {

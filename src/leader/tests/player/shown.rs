@@ -1,8 +1,8 @@
 //! Formats responses, proposals and state as script output.
 
 use super::Player;
+use crate::leader::request::transactions::TransactionStatus;
 use crate::leader::request::*;
-use crate::leader::transactions::describe::TransactionStatus;
 use crate::state::command::atomic::{AtomicResult, Written};
 use crate::state::command::{
     Appended, Command, Compact, DeletedOffsets, Gap, GroupOffsets, OffsetWrite, Trim, TxnFence, TxnStep,
@@ -86,10 +86,6 @@ impl Player {
                     Err(refusal) => format!("{refusal:?}"),
                 };
                 starts.iter().map(one).collect::<Vec<_>>().join(", ")
-            }
-            Response::Groups(groups) => {
-                let one = |group: &ListedGroup| format!("{} {} {}", group.id, group.state, group.protocol_type);
-                groups.iter().map(one).collect::<Vec<_>>().join(", ")
             }
             Response::Described(groups) => groups.iter().map(described_told).collect::<Vec<_>>().join("; "),
             Response::Topics(topics) => {

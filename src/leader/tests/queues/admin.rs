@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::leader::Action;
-use crate::leader::request::Request;
 use crate::leader::tests::asked;
 use crate::leader::tests::player::Player;
 
@@ -92,11 +91,7 @@ fn the_id_of_a_share_group_is_refused_to_other_kinds_until_the_group_is_deleted(
             }
             let told = player.play(line) + &player.play("apply all");
             assert!(told.contains(refusal), "{line}, {is_applied}: {told}");
-            let listed = asked(&mut player, Request::ListGroups);
-            assert!(
-                matches!(&listed[..], [Action::Reply(_, Response::Groups(all))] if all.len() == 1),
-                "{line}: {listed:?}"
-            );
+            assert_eq!(player.listed_groups().len(), 1, "{line}");
             for request in [heartbeat(A, -1), ShareRequest::Delete] {
                 let actions = asked(&mut player, QueueRequest::Group("g".into(), request).into());
                 player.keep(&actions);

@@ -110,12 +110,7 @@ impl Seeker<'_> {
     ///
     /// # Errors
     /// If this node must not join, or `node.json` cannot be written.
-    pub async fn seek(self, listener: &TcpListener) -> Result<Identity, IdentityError> {
-        self.seek_over(&PeerTransport::default(), listener, Forming::default(), None).await
-    }
-
-    /// Does what [`Seeker::seek`] does, over connections that `transport` secures.
-    pub(crate) async fn seek_over(
+    pub(crate) async fn seek(
         mut self,
         transport: &PeerTransport,
         listener: &TcpListener,

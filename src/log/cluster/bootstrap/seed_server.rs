@@ -91,7 +91,7 @@ impl<'a> SeedServer<'a> {
     }
 
     async fn talk(&self, (mut reader, mut writer): (frame::FrameReader<ReadHalf>, WriteHalf)) -> io::Result<()> {
-        let (hello, caller) = server::hello_with_capabilities(&mut reader).await?;
+        let (hello, caller) = server::hello(&mut reader).await?;
         if let Some(claim) = Claim::of(&hello) {
             *self.claim.lock() = Some(claim);
         }

@@ -342,11 +342,6 @@ impl Membership {
         }
     }
 
-    #[doc(hidden)]
-    pub async fn tend(&self) {
-        self.advance().await;
-    }
-
     /// Returns whether another member's newer membership omits this node. Called when no leader is heard.
     pub async fn is_removed(&self) -> bool {
         let me = self.me();

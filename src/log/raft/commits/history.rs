@@ -43,9 +43,6 @@ pub(crate) struct CommitHistory {
     closed: Mutex<Closed>,
 }
 
-// `InFlight` was released as unwind safe. The samples are only shown, so a panic can at most leave one wrong.
-impl std::panic::RefUnwindSafe for CommitHistory {}
-
 #[derive(Debug, Default)]
 struct Closed {
     /// By term and serial, each with the time at which it had its `age_ms`.

@@ -26,10 +26,6 @@ use crate::log::raft::commit_notices::Coalesced;
 use crate::log::raft::types::TypeConfig;
 use crate::types::Term;
 
-// The names of earlier releases.
-#[doc(hidden)]
-pub use self::{LeaseClient as Witness, LeaseNetwork as Witnessed};
-
 type Answers<'s> = Pin<Box<dyn Stream<Item = Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>> + Send + 's>>;
 type Opening<'s> = Pin<Box<dyn Future<Output = Result<Answers<'s>, RPCError<TypeConfig>>> + Send + 's>>;
 

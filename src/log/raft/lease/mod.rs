@@ -22,16 +22,12 @@
 //! openraft's metrics are not used for this, for two reasons. Their clock stops while the machine is suspended. And
 //! openraft's `InflightAppendQueue` counts a request without entries as accepted together with the entries before it,
 //! at its own later time, although the follower may never have received it. Here a response counts only for its own
-//! request ([`witness`]).
+//! request ([`acks`]).
 //!
 //! Readers take no lock. They read two atomics, the time and then the term. The time is reset before the term changes,
 //! so a time from an earlier term is never paired with a later term.
 
 pub mod acks;
-
-// The paths of earlier releases.
-#[doc(hidden)]
-pub use self::acks as witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -80,8 +76,6 @@ pub struct Lease {
     /// The sequencer waits for the next renewal.
     awaited: AtomicBool,
     renewed: Notify,
-    /// This node does not vote before this time, because its previous process may have promised not to.
-    votes_from_us: u64,
 }
 
 #[derive(Debug, Default)]
@@ -96,8 +90,8 @@ struct State {
 }
 
 impl Lease {
-    /// Creates an invalid lease. `restarted` says that an earlier process of this node may have promised not to vote.
-    pub fn new(me: u64, restarted: bool) -> Self {
+    /// Creates an invalid lease.
+    pub fn new(me: u64) -> Self {
         Self {
             me,
             state: Mutex::default(),
@@ -105,7 +99,6 @@ impl Lease {
             sent_us: AtomicU64::new(0),
             awaited: AtomicBool::new(false),
             renewed: Notify::new(),
-            votes_from_us: if restarted { clock::boot_us() + PROMISE_MS * 1000 } else { 0 },
         }
     }
 
@@ -219,16 +212,6 @@ impl Lease {
     pub async fn renewed(&self) {
         self.renewed.notified().await;
     }
-
-    /// Returns whether an earlier process's promise not to vote has expired. It remains for programs that call it.
-    pub fn may_vote(&self) -> bool {
-        clock::boot_us() >= self.votes_from_us
-    }
-
-    /// Returns the milliseconds until this node may vote.
-    pub fn votes_in_ms(&self) -> u64 {
-        self.votes_from_us.saturating_sub(clock::boot_us()).div_ceil(1000)
-    }
 }
 
 fn within(since_us: u64, ms: u64) -> bool {
@@ -243,7 +226,7 @@ mod tests {
     const TERM: Term = Term(3);
 
     fn lease(voters: &[&[u64]]) -> Lease {
-        let lease = Lease::new(1, false);
+        let lease = Lease::new(1);
         lease.set_voters(voters.iter().map(|set| set.iter().copied().collect()).collect());
         lease.lead(TERM);
         lease
@@ -333,14 +316,5 @@ mod tests {
         assert!(!lease.is_valid(TERM));
         lease.revoke(TERM);
         assert!(lease.is_lost(TERM, ago(LOST_MS + 1)));
-    }
-
-    #[test]
-    fn a_restarted_node_withholds_its_vote_until_any_leader_lease_has_expired() {
-        assert!(Lease::new(1, false).may_vote());
-        until("a node that has just restarted waits for the whole promise", || {
-            let restarted = Lease::new(1, true);
-            !restarted.may_vote() && restarted.votes_in_ms() > PROMISE_MS - 100
-        });
     }
 }

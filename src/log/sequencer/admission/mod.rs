@@ -380,11 +380,6 @@ impl<T> Admission<T> {
         self.counts.queued
     }
 
-    pub fn is_queue_long(&self) -> bool {
-        let queued = self.line.iter().flat_map(|(_, connection)| &self.writers[connection].queue);
-        BULK_BYTES_MAX + queued.map(|(bytes, _)| bytes).sum::<u64>() >= PROPOSED_BYTES_MAX as u64
-    }
-
     pub fn queued(&self) -> impl Iterator<Item = &T> {
         self.line.iter().flat_map(|(_, connection)| &self.writers[connection].queue).map(|(_, request)| request)
     }

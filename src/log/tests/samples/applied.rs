@@ -32,7 +32,7 @@ fn applied(path: &Path) -> String {
         let entry: RaftEntry = types::decode(frame.index, frame.term, frame.payload).unwrap();
         match &entry.payload {
             EntryPayload::Normal(proposal) => drop(machine.apply(frame.index, frame.term, proposal.entry())),
-            EntryPayload::Blank | EntryPayload::Membership(_) => machine.apply_blank(frame.index, frame.term),
+            EntryPayload::Blank | EntryPayload::Membership(_) => drop(machine.apply_blank(frame.index, frame.term)),
         }
         hash.add(&entry);
     }

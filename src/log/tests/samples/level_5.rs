@@ -67,7 +67,7 @@ async fn recoveries_in(sample: &str, indexes: std::ops::Range<u64>) -> Vec<u64> 
     let mut recoveries = Vec::new();
     for index in indexes {
         let entries = node.log.node.store.read_blocking(index, index + 1, usize::MAX).unwrap();
-        let stored = entry::concat(&raft_types::encode(&entries[0]));
+        let stored = entry::concat(&types::encode(&entries[0]));
         if let Stored::Command(decoded) = entry::decode_stored(stored.clone()).unwrap() {
             assert_eq!(entry::concat(&entry::encode(&decoded)), stored, "entry {index}");
             recoveries.extend(matches!(decoded.command, Command::TxnRecovered).then_some(index));

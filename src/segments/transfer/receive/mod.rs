@@ -168,17 +168,19 @@ impl Incoming {
         self.may_skip = may_skip;
     }
 
-    /// Returns the checkpoint that is being received.
-    pub fn offer(&self) -> Offer {
-        self.offer
-    }
-
     /// Returns the progress of the transfer.
     pub fn progress(&self) -> TransferProgress {
         self.progress
     }
 
+    /// Returns the checkpoint that is being received.
+    #[cfg(test)]
+    pub fn offer(&self) -> Offer {
+        self.offer
+    }
+
     /// Returns whether every file is complete, so that [`Incoming::finish`] can be called.
+    #[cfg(test)]
     pub fn is_complete(&self) -> bool {
         self.decoded.is_some() && self.plans.iter().all(|plan| plan.done == plan.len)
     }

@@ -147,35 +147,3 @@ fn a_node_that_the_leader_cannot_call_back_is_not_added() {
     nodes.await_log(1, "the leader cannot reach it (--advertise-rpc-addr)");
     assert_eq!(nodes.members(0), [(0, true)]);
 }
-
-/// Answers every discovery as the only member of a cluster of the first release does. Fails on any other request.
-async fn serve_as_first_release(listener: std::net::TcpListener, node_id: u64) {
-    use katomic::log::peers::message::{self, Answer, ClusterStatus, Discovered, Members, PeerRequest};
-    use katomic::log::peers::{frame, server};
-    let rpc = listener.local_addr().unwrap().to_string();
-    let members = Members { at: (1, 1), voters: vec![[node_id].into()], nodes: [(node_id, rpc.clone())].into() };
-    let (node, standing) =
-        (katomic::log::entry::Node { rpc, ..Default::default() }, ClusterStatus::Formed([7; 16], members));
-    let answer = Answer::Discovered(Discovered { node_id, process: [1; 16], node, seeds: Vec::new(), standing });
-    listener.set_nonblocking(true).unwrap();
-    let listener = tokio::net::TcpListener::from_std(listener).unwrap();
-    loop {
-        let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
-        let mut reader = frame::FrameReader::new(reader);
-        assert_eq!(server::hello(&mut reader).await.unwrap().version, 2);
-        frame::write(&mut writer, message::WELCOME, 0, &[]).await.unwrap();
-        let Ok(Some(request)) = reader.next().await else { continue };
-        assert_eq!(message::decode::<PeerRequest>(request.body).unwrap().0, PeerRequest::Discover);
-        frame::write(&mut writer, message::ANSWER, request.id, &message::encode(&answer, None)).await.unwrap();
-    }
-}
-
-#[test]
-fn a_new_node_waits_to_be_added_manually_if_its_seed_runs_the_first_release() {
-    let (mut nodes, runtime) = (Nodes::new(3), tokio::runtime::Runtime::new().unwrap());
-    let member = runtime.spawn(serve_as_first_release(std::net::TcpListener::bind(&nodes.all[0].rpc).unwrap(), 1));
-    nodes.start(1, "serve", &[0]);
-    nodes.start(2, "redpanda start --node-id 2", &[0]);
-    (1..3).for_each(|at| nodes.await_log(at, "waits to be added"));
-    assert_eq!((nodes.id(1), nodes.id(2), member.is_finished()), (Some(0), Some(2), false));
-}
