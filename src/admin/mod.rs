@@ -84,7 +84,7 @@ pub struct Modules {
     pub reader: Reader,
 }
 
-/// Does what [`serve`] does, with TLS and logins as `security` says, and with subjects and records on the page.
+/// Serves the endpoints until `stop` completes, with TLS and logins as `security` says.
 pub(crate) async fn serve(
     listener: tokio::net::TcpListener,
     state: AdminState,

@@ -127,8 +127,6 @@ pub enum TopicRef<'a> {
     Id(TopicId),
 }
 
-impl TopicRef<'_> {}
-
 /// Returns the broker's wall clock in milliseconds since the Unix epoch.
 pub fn wall_clock_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| i64::try_from(since.as_millis()).unwrap_or(i64::MAX))

@@ -421,7 +421,7 @@ async fn codes(api: &Api, key: ApiKey, version: i16) -> Vec<i16> {
     }
 }
 
-/// The code of a share group API's answer, in the one version that `kafka-protocol` knows.
+/// The code of a share group API's answer.
 async fn share_code(api: &Api, key: ApiKey, group: GroupId, topic_id: Uuid) -> i16 {
     let member = StrBytes::from_static_str("m");
     match key {
